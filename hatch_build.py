@@ -38,6 +38,7 @@ HOT = (
     "client/session.py",
     "client/verdicts.py",
     "client/words.py",
+    "messagepack.py",
     "pieces.py",
     "wire/frame.py",
     "storage/cut_batch.py",
@@ -67,12 +68,16 @@ HOT = (
     "server/peers/connections.py",
     "server/observability/telemetry.py",
     "server/clients/weight.py",
+    "sim/checkers/*.py",
+    "sim/log_disk.py",
+    "sim/loop.py",
+    "sim/network.py",
+    "sim/scheduler.py",
+    "sim/server.py",
     "sim/watched.py",
+    "sim/world.py",
 )
-"""What every command or every log entry passes through, below src/balsadb.
-
-The last one has a subclass of such a class, which must be compiled together with it.
-"""
+"""What every command, every log entry or every simulated event passes through, below src/balsadb."""
 LEFT_OUT = ("__init__.py", "floats.py")
 """The compiler breaks down over the constants of `floats.py`, which nobody waits for."""
 

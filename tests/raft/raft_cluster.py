@@ -210,7 +210,7 @@ class Cluster:
             server.disk.boot,
         )
         server.applied.clear()
-        server.before = invariants.observe(server.node)
+        server.before = invariants.Observation(server.node)
         return server.node
 
     def luck(self, node_id: NodeId) -> Random:

@@ -101,10 +101,11 @@ def test_an_illegal_step_is_found(field, value, sentence):
     cluster.propose(1)
     cluster.settle()
     cluster.tick(FAST.heartbeat_ticks)
-    before = invariants.observe(leader)
-    assert invariants.check_step(before, leader) == before
+    before = invariants.Observation(leader)
+    assert getattr(invariants.check_step(before, leader), field) == getattr(before, field)
+    setattr(before, field, value)
     with pytest.raises(InvariantError, match=sentence):
-        invariants.check_step(before._replace(**{field: value}), leader)
+        invariants.check_step(before, leader)
 
 
 def test_a_recovered_term_below_the_log_is_refused():

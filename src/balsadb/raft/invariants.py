@@ -9,44 +9,29 @@ the simulator checks after every step.
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import NamedTuple
 
 from balsadb.errors import InvariantError
 from balsadb.raft.core import Core
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import halves_of
 from balsadb.raft.roles import Leader, Role
-from balsadb.raft.types import NOBODY, Index, NodeId, Term
+from balsadb.raft.types import NOBODY
 
 
-class Observation(NamedTuple):
+class Observation:
     """What of a node is compared between two moments."""
 
-    term: Term
-    vote: NodeId
-    role: Role
-    commit_index: Index
-    applied_index: Index
-    handed_index: Index
-    last_index: Index
-    commit_term: Term
-    last_term: Term
-
-
-def observe(node: Node) -> Observation:
-    """Note a moment."""
-    core, log = node.core, node.log
-    return Observation(
-        term=core.term,
-        vote=core.vote,
-        role=core.state.role,
-        commit_index=log.commit_index,
-        applied_index=log.applied_index,
-        handed_index=core.handed_index,
-        last_index=log.last_index,
-        commit_term=log.term_at(log.commit_index),
-        last_term=log.last_term,
-    )
+    def __init__(self, node: Node) -> None:
+        core, log = node.core, node.log
+        self.term = core.term
+        self.vote = core.vote
+        self.role = core.state.role
+        self.commit_index = log.commit_index
+        self.applied_index = log.applied_index
+        self.handed_index = core.handed_index
+        self.last_index = log.last_index
+        self.commit_term = log.term_at(log.commit_index)
+        self.last_term = log.last_term
 
 
 def check(node: Node) -> None:
@@ -61,7 +46,7 @@ def check(node: Node) -> None:
 def check_step(before: Observation, node: Node) -> Observation:
     """Check a node after a step, and the step itself; return the new observation."""
     check(node)
-    after = observe(node)
+    after = Observation(node)
     if after.term < before.term:
         raise InvariantError(f"term went back from {before.term} to {after.term}")
     if after.term == before.term and before.vote not in (NOBODY, after.vote):

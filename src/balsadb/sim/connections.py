@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.peers.calls import PROBE_SECONDS
-from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver
+from balsadb.server.peers.snapshots import Inbox, Line, SnapshotReceiver
 from balsadb.sim.network import Network
 from balsadb.wire.frame import FrameDecoder
 from balsadb.wire.transfer import Installed, Transfer
@@ -207,6 +208,19 @@ class Connections:
         protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
         end = self.connect((here, loop, protocol), (there, *other))
         return reader, asyncio.StreamWriter(end, protocol, reader, loop)
+
+    @asynccontextmanager
+    async def call(
+        self, here: NodeId, there: NodeId, accept: Callable[[], tuple[Host, asyncio.Protocol] | None]
+    ) -> AsyncIterator[Line]:
+        """Connect a server to another one, as `server.peers.calls` does it."""
+        reader, writer = await self.open(here, there, accept)
+        try:
+            line = Line(reader, writer)
+            line.decoder.expect_transfer()
+            yield line
+        finally:
+            writer.close()
 
     def reset(self, a: NodeId, b: NodeId) -> None:
         """Break what there is between two nodes."""

@@ -32,5 +32,9 @@ class SafetyViolation(BalsaError):
         super().__init__(f"{checker}: {what}")
 
 
+class ProcessEnd(SystemExit):
+    """A process stops itself; the cause says why."""
+
+
 class LivenessViolation(BalsaError):
     """A healed majority made no progress within its bound."""

@@ -14,29 +14,39 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextvars import Context
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 from balsadb.errors import InvariantError
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime import failure
 from balsadb.sim.disk import Interrupted
-from balsadb.sim.scheduler import Scheduler
+from balsadb.sim.failures import ProcessEnd
+from balsadb.sim.scheduler import Scheduler, draw_below
 
-ROUND_US_MAX = 200
+ROUND_US_MAX: Final = 200
 """Time from an input to the round that takes it."""
-PREEMPTED = 0.1
+PREEMPTED: Final = 0.1
 """Probability that the next round waits as well, though it has something to do."""
-LATE_US_MAX = 500
+LATE_US_MAX: Final = 500
 """How late a timer is at most."""
 WORK_US_MAX = (300, 5_000, 20_000)
 """Time until a thread does its work, and until the loop hears of it."""
 
 
-class ProcessEnd(SystemExit):
-    """The process stops itself; the cause says why."""
+class Handle:
+    """A callback that waits for its round. Unlike that of asyncio it has no context, and catches nothing."""
+
+    def __init__(self, callback: Callable[..., object], arguments: tuple[Any, ...]) -> None:
+        self.callback = callback
+        self.arguments = arguments
+        self.is_cancelled = False
+
+    def cancel(self) -> None:
+        """Let it be passed by."""
+        self.is_cancelled = True
 
 
-class ProcessLoop(asyncio.AbstractEventLoop):
+class ProcessLoop:
     """What a process does, and when. `ended` is told when it stops itself, or is killed at its work."""
 
     def __init__(
@@ -45,7 +55,7 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         self._scheduler = scheduler
         self._rng = rng
         self._ended = ended
-        self._ready: deque[asyncio.Handle] = deque()
+        self._ready: deque[Handle] = deque()
         self._round_due = False
         self._paused = False
         self._closed = False
@@ -54,11 +64,16 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         self._jobs_begun = 0
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
+    @property
+    def for_asyncio(self) -> asyncio.AbstractEventLoop:
+        """This loop, by the type that its users ask for. A subclass of that could not be compiled."""
+        return cast(asyncio.AbstractEventLoop, self)
+
     def enter(self, callback: Callable[..., object], *arguments: object) -> None:
         """Run something as this process."""
         outer, outer_loop = (failure.leave, event_log.muted), asyncio._get_running_loop()
         failure.leave, event_log.muted = _leave, True
-        asyncio._set_running_loop(self)
+        asyncio._set_running_loop(self.for_asyncio)
         try:
             callback(*arguments)
         except ProcessEnd as end:
@@ -104,14 +119,14 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         self._jobs[self._jobs_begun] = job, done
         self._scheduler.after(delay_us, self._work, self._jobs_begun)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
+    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         """Have a worker thread call a function."""
         future = self.create_future()
         self.begin(self._draw_work_us(), partial(func, *args), partial(_settle, future))
         return future
 
     def _draw_work_us(self) -> int:
-        return self._rng.randrange(self._rng.choice(WORK_US_MAX))
+        return draw_below(self._rng, self._rng.choice(WORK_US_MAX))
 
     def _work(self, number: int) -> None:
         if not self._closed and not self._paused and number in self._jobs:
@@ -120,14 +135,14 @@ class ProcessLoop(asyncio.AbstractEventLoop):
     def _do(self, number: int) -> None:
         job, done = self._jobs.pop(number)
         result, error = _outcome(job)
-        handle = asyncio.Handle(done, (result, error), self)
+        handle = Handle(done, (result, error))
         self._scheduler.after(self._rng.choice((0, self._draw_work_us())), self._fire, handle)
 
     # ---------------------------------------------------------------- tasks
 
-    def create_task(self, coro: Coroutine[Any, Any, Any], **options: Any) -> asyncio.Task[Any]:  # type: ignore[override]
+    def create_task(self, coro: Coroutine[Any, Any, Any], **options: Any) -> asyncio.Task[Any]:
         """Run a coroutine."""
-        task = asyncio.Task(coro, loop=self, **options)
+        task = asyncio.Task(coro, loop=self.for_asyncio, **options)
         task._log_destroy_pending = False  # type: ignore[attr-defined]  # at the end of a run
         self._tasks[task] = None
         task.add_done_callback(self._task_done)
@@ -151,7 +166,7 @@ class ProcessLoop(asyncio.AbstractEventLoop):
 
     def create_future(self) -> asyncio.Future[Any]:
         """Return a future of this loop."""
-        return asyncio.Future(loop=self)
+        return asyncio.Future(loop=self.for_asyncio)
 
     # ---------------------------------------------------------------- asyncio's loop
 
@@ -163,45 +178,42 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         """Return whether asyncio watches what is done."""
         return False
 
-    def call_soon(  # type: ignore[override]
+    def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.Handle:
+    ) -> Handle:
         """Call back in the next round."""
-        handle = asyncio.Handle(callback, args, self, context)
+        handle = Handle(callback, args)
         self._ready.append(handle)
         self._wake()
         return handle
 
-    def call_later(  # type: ignore[override]
+    def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.TimerHandle:
+    ) -> Handle:
         """Call back after `delay` seconds, or a little later."""
-        handle = asyncio.TimerHandle(self.time() + delay, callback, args, self, context)
-        self._scheduler.after(int(delay * 1e6) + self._rng.randrange(LATE_US_MAX), self._fire, handle)
+        handle = Handle(callback, args)
+        self._scheduler.after(int(delay * 1e6) + draw_below(self._rng, LATE_US_MAX), self._fire, handle)
         return handle
 
-    def call_at(  # type: ignore[override]
+    def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.TimerHandle:
+    ) -> Handle:
         """Call back at a time, or a little later."""
         return self.call_later(when - self.time(), callback, *args, context=context)
-
-    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Do nothing: it is passed by when its time comes."""
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Let what a callback raised end the run: a server would only log it."""
         raise context["exception"]
 
-    def _fire(self, handle: asyncio.Handle) -> None:
-        if not self._closed and not handle.cancelled():
+    def _fire(self, handle: Handle) -> None:
+        if not self._closed and not handle.is_cancelled:
             self._ready.append(handle)
             self._wake()
 
     def _wake(self) -> None:
         if not (self._round_due or self._paused or self._closed):
             self._round_due = True
-            self._scheduler.after(self._rng.randrange(ROUND_US_MAX), self._run)
+            self._scheduler.after(draw_below(self._rng, ROUND_US_MAX), self._run)
 
     def _run(self) -> None:
         self.enter(self._run_rounds)
@@ -211,8 +223,8 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         while ready and self._goes_on():
             for _ in range(len(ready)):
                 handle = ready.popleft()
-                if not handle.cancelled():
-                    handle._run()
+                if not handle.is_cancelled:
+                    handle.callback(*handle.arguments)
                 if not self._goes_on():
                     break
             if self._rng.random() < PREEMPTED:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
 from balsadb.sim.faults import FaultPlan
-from balsadb.sim.scheduler import Scheduler
+from balsadb.sim.scheduler import Scheduler, draw_below
 
 HEALTHY_US_MAX = 1_000
 """Longest delay on a healthy link."""
@@ -115,7 +115,8 @@ class Network:
 
     def draw_delay(self, rng: random.Random) -> int:
         """Return how long something is on its way, in microseconds."""
-        return rng.randint(self._plan.delay_us_min, self._plan.delay_us_max)
+        least = self._plan.delay_us_min
+        return least + draw_below(rng, self._plan.delay_us_max - least + 1)
 
     def _arrive(self, message: Message) -> None:
         # A cut also swallows what is under way, as a pulled cable does.

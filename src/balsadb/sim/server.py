@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -22,7 +22,7 @@ from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.features import NEWEST
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
-from balsadb.raft.invariants import Observation, check_step, observe
+from balsadb.raft.invariants import Observation, check_step
 from balsadb.raft.messages import Message
 from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
@@ -225,7 +225,7 @@ class Server:
         for other in world.servers:
             self.meet(other)
         node.eligible = self._admitted
-        self._observation = observe(node)
+        self._observation = Observation(node)
         world.started(self)
         self._run(self.replica)
 
@@ -233,7 +233,8 @@ class Server:
         """Let the process run, as `server.runtime.node` does it."""
         assert self._wal is not None
         assert self._store is not None
-        loop = self._loop = self._new_loop()
+        self._loop = self._new_loop()
+        loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
         store = cast(StateStore, self._store)  # what is used of it
         cuts = self._cuts = CutWriter(
@@ -259,8 +260,7 @@ class Server:
         driver.start()
 
     def _new_loop(self) -> ProcessLoop:
-        # It has the part of asyncio's loop that is used.
-        return ProcessLoop(self._world.scheduler, self._rng, self._stopped)  # type: ignore[abstract]
+        return ProcessLoop(self._world.scheduler, self._rng, self._stopped)
 
     def _make_log_disk(
         self, wal: Log, loop: asyncio.AbstractEventLoop, done: Callable[[WalWrite], None]
@@ -466,18 +466,10 @@ class Server:
         self.disk.step("create", "outgoing", grows=True)
         return SimulatedOutgoing(cast(SimulatedStore, store), self._rng)
 
-    @contextlib.asynccontextmanager
-    async def _call(self, node: NodeId) -> AsyncIterator[Line]:
-        """Connect to another server, as `server.peers.calls` does it."""
+    def _call(self, node: NodeId) -> contextlib.AbstractAsyncContextManager[Line]:
         self.states_sent += 1
         self._world.note(f"{self.id}->{node} state", self.id, node)
-        reader, writer = await self._world.connections.open(self.id, node, self._world.servers[node].accept)
-        try:
-            line = Line(reader, writer)
-            line.decoder.expect_transfer()
-            yield line
-        finally:
-            writer.close()
+        return self._world.connections.call(self.id, node, self._world.servers[node].accept)
 
     def accept(self) -> tuple[Host, asyncio.Protocol] | None:
         """Return what takes a connection from another server; None while no process runs."""
@@ -510,7 +502,7 @@ class Server:
         self._store = store
         self._world.note(f"server {self.id} has installed a state", self.id)
         self.installs += 1
-        self._observation = observe(self.replica.node)
+        self._observation = Observation(self.replica.node)
 
     def _after(self, delay_us: int, callback: Callable[..., None], *arguments: object) -> None:
         """Call back unless the process has ended by then; a paused one is called when it goes on."""

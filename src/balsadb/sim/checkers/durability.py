@@ -17,6 +17,7 @@ class Durability:
 
     def __init__(self) -> None:
         self._on_disk: dict[NodeId, dict[Index, Term]] = {}
+        """By server, in the order of the indexes."""
         self._covered: dict[NodeId, Index] = {}
         """Index up to which each server's state on disk includes the log."""
         self._in_doubt: dict[NodeId, Index] = {}
@@ -26,7 +27,7 @@ class Durability:
         """Note that entries (index, term, checksum), consecutive, are on a server's disk."""
         book = self._on_disk.setdefault(node, {})
         if entries:
-            for index in range(entries[0][0], max(book, default=0) + 1):
+            for index in range(entries[0][0], next(reversed(book), 0) + 1):
                 book.pop(index, None)  # an entry replaces all from its index on
         for index, term, _ in entries:
             book[index] = term
