@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import random
 import signal
 import subprocess
 import sys
 import threading
+from contextlib import contextmanager
 
 import pytest
 import redis as redis_py
@@ -114,8 +116,8 @@ def test_large_collections_are_copied_and_compared_in_slices(cluster, old, new, 
     monkeypatch.setattr(copying, "WHOLE_BYTES_MAX", 100)
     monkeypatch.setattr(slices, "SLICE", 70)
     fill(old, MANY)
-    old.delete("text")  # a text has no slices
-    assert importing.import_(url_of(old), Contact(cluster.servers[0]), 10.0, False, False)
+    new.set("list", "of another type")
+    assert importing.import_(url_of(old), Contact(cluster.servers[0]), 10.0, True, False)
     monkeypatch.undo()
     # As a whole they are the same as well, in the eyes of Redis.
     for key in old.scan_iter():
@@ -150,23 +152,66 @@ def test_clients_go_on_meanwhile(cluster, old, new):
     assert new.lrange("list", 0, -1) == old.lrange("list", 0, -1)
 
 
-def test_it_stays_in_step_until_it_is_told_to_end(cluster, old, new):
-    fill(old, 20)
-    words = command(cluster, old, "--follow")
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as copying:
+@contextmanager
+def following(cluster, old):
+    """Have an import in step with the Redis, and end it by Ctrl-C."""
+    with subprocess.Popen(command(cluster, old, "--follow"), stdout=subprocess.PIPE, text=True) as process:
         try:
-            while not copying.stdout.readline().startswith("In step"):
-                assert copying.poll() is None
-            old.set("late", "1")
-            while not new.exists("late"):
-                assert copying.poll() is None
-            old.delete("late")
-            copying.send_signal(signal.SIGINT)
-            assert "are the same" in copying.communicate(timeout=PATIENCE_SECONDS)[0]
+            while not process.stdout.readline().startswith("In step"):
+                assert process.poll() is None
+            yield process
+            process.send_signal(signal.SIGINT)
+            assert "are the same" in process.communicate(timeout=PATIENCE_SECONDS)[0]
         finally:
-            copying.kill()  # a failure would wait for its end for ever
-    assert copying.returncode == 0
-    assert not new.exists("late")
+            process.kill()  # a failure would wait for its end for ever
+    assert process.returncode == 0
+
+
+def test_a_switch_over_copies_the_last_changes_and_does_not_go_through_all_keys(cluster, old, new):
+    fill(old, 20)
+    with following(cluster, old) as process:
+        scans = old.info("commandstats")["cmdstat_scan"]["calls"]
+        old.mset({f"late {number}": "1" for number in range(10_000)})
+        while new.dbsize() < 100:  # so Ctrl-C comes in the middle of a round
+            assert process.poll() is None
+        old.delete("text")
+        old.xack("stream", "group", old.xrange("stream")[0][0])  # no event tells of it
+        old.client_pause(int(PATIENCE_SECONDS * 1000), all=False)
+    old.client_unpause()
+    assert sorted(new.scan_iter(count=500)) == sorted(old.keys())
+    assert new.xpending("stream", "group")["pending"] == 9
+    assert old.info("commandstats")["cmdstat_scan"]["calls"] == scans
+
+
+@pytest.mark.parametrize(
+    "words", ["FLUSHALL", "SWAPDB 0 1", "CLIENT KILL TYPE pubsub", "CONFIG SET notify-keyspace-events E"]
+)
+def test_a_switch_over_finds_changes_of_which_no_event_has_told(cluster, old, new, words):
+    old.set("early", "1")
+    with following(cluster, old):
+        old.execute_command(*words.split())
+        old.set("late", "1")
+    assert sorted(new.keys()) == sorted(old.keys())
+
+
+def test_a_database_in_the_url_does_not_take_the_place_of_the_first(cluster, old, new):
+    old.set("in database 0", "1")
+    redis_py.Redis(port=port_of(old), db=1).set("in database 1", "1")
+    assert importing.import_(f"{url_of(old)}/1", Contact(cluster.servers[0]), 10.0, False, False)
+    assert new.keys() == [b"in database 0"]
+    assert redis_py.Redis(port=port_of(new), db=1).keys() == [b"in database 1"]
+
+
+def test_strings_come_over_up_to_the_limit_of_values(cluster, old, new):
+    longest = random.Random(1).randbytes(8 * 1024 * 1024)
+    old.set("longest", longest, ex=86_400)
+    old.set("too long", longest + b"x")
+    done = run(cluster, old)
+    assert done.returncode == 1
+    assert "not copied: too long" in done.stderr
+    assert new.keys() == [b"longest"]
+    assert new.get("longest") == longest
+    assert new.expiretime("longest") == old.expiretime("longest")
 
 
 @pytest.mark.parametrize("sliced", [False, True])
@@ -176,7 +221,6 @@ def test_files_of_redis_are_read_and_written(cluster, old, new, tmp_path, monkey
         monkeypatch.setattr(files, "GROUP_BYTES_MAX", 100)
         monkeypatch.setattr(slices, "SLICE", 7)
     fill(old, 60)
-    old.delete("text" if sliced else "nothing")  # a text has no slices
     old.hset("small hash", mapping={"a": 1, "b": "x" * 100})
     old.sadd("numbers", 1, 2, 300)
     redis_py.Redis(port=port_of(old), db=3).zadd("in database 3", {"a": float("inf"), "b": 0.1})

@@ -28,6 +28,8 @@ TOGETHER_BYTES_MAX: Final = 8 * 1024 * 1024
 """Bytes of values that are asked for, or written, at a time."""
 EXPIRY_TOLERANCE_MS: Final = 2_000
 """Before Redis 7.0 one can only ask how much time is left."""
+_STREAM_TYPES: Final = 15, 19, 21
+"""The first byte of a stream's payload, in the formats of Redis 5, 7.0 and 7.2."""
 
 
 @dataclass
@@ -38,6 +40,8 @@ class Outcome:
     """Keys that were written or removed here."""
     failed: dict[bytes, str] = field(default_factory=dict)
     """Keys that can't be here what they are there, and why."""
+    streams: list[bytes] = field(default_factory=list)
+    """Streams that may have consumer groups."""
 
 
 class Copier:
@@ -78,6 +82,10 @@ class Copier:
             ours = list(zip(answers[::2], answers[1::2], strict=True))
         commands: list[Sequence[Word]] = []
         for name, (payload, date), (own, own_date) in zip(keys, theirs, ours, strict=True):
+            if isinstance(payload, CommandError):
+                raise payload
+            if payload is not None and _may_have_groups(payload):
+                outcome.streams.append(name)
             if payload is None:
                 commands.append(["DEL", name])  # it has expired, or was deleted, a moment ago
             elif not (
@@ -97,7 +105,9 @@ class Copier:
         try:
             kind = self._source.ask("TYPE", key).decode()
             if kind == "string":
-                raise CommandError("a value may have 8 MiB here")
+                slices.check_string(key, self._source.ask("STRLEN", key))
+            elif kind == "stream":
+                outcome.streams.append(key)
             date, own_date = self._dates([key])[0], self._clerk.execute("PEXPIRETIME", key)
             if slices.is_equal(kind, self._source.ask, self._clerk.execute, key):
                 if self._is_same_date(date, own_date):
@@ -144,6 +154,16 @@ class Copier:
     def close(self) -> None:
         """Close the connection to the Redis."""
         self._source.close()
+
+
+def _may_have_groups(payload: bytes) -> bool:
+    if payload[0] not in _STREAM_TYPES:
+        return False
+    try:
+        content = load(unseal(payload))
+    except (BadPayloadError, Refused):
+        return True
+    return isinstance(content, Entries) and bool(content.groups)
 
 
 def _size(word: Word) -> int:

@@ -75,8 +75,6 @@ def _restore(clerk: BlockingClerk, keys: list[Stored]) -> int:
     large += [one for one, answer in zip(small, answers, strict=True) if isinstance(answer, CommandError)]
     for stored in large:
         content = read(Reader(unseal(stored.payload), WITHOUT_LIMIT, WITHOUT_LIMIT))
-        if isinstance(content, bytes):
-            raise CommandError(f"{stored.key!r} holds {len(content):,} bytes; a value may have 8 MiB here")
         slices.write(content, partial(_run, clerk), stored.key)
         if stored.date_ms:
             clerk.execute("PEXPIREAT", stored.key, stored.date_ms)

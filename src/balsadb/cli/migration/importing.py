@@ -2,10 +2,12 @@
 
 All keys are copied; then those that were changed meanwhile, again and again until few are left; then both are
 compared key by key. What differs for more than a moment is copied once more, or named at the end.
+With `--follow` changes are copied after that, so a switch-over waits for the last changes only.
 """
 
 from __future__ import annotations
 
+import signal
 import sys
 import threading
 import time
@@ -39,6 +41,8 @@ COMPARISONS_MAX: Final = 3
 """How often everything is compared where changes can't be followed."""
 FEW: Final = 1_000
 """So few changed keys end these rounds."""
+STREAMS_MAX: Final = 100_000
+"""Streams with consumer groups that are remembered. With more a switch-over compares everything."""
 SHOWN: Final = 10
 PAUSE_SECONDS: Final = 0.5
 
@@ -54,10 +58,14 @@ class Importer:
         self._clerks: dict[int, BlockingClerk] = {}
         self._copiers: dict[tuple[int, int], Copier] = {}
         """By thread and database."""
+        self._has_gap = False
+        self._seen: set[int] = set()
         self._stack = ExitStack()
         self._pool = self._stack.enter_context(ThreadPoolExecutor(THREADS))
-        self.failed: dict[bytes, str] = {}
-        """Keys that can't be here what they are there, and why."""
+        self._streams: set[tuple[int, bytes]] = set()
+        """Database and key of streams with consumer groups: XREADGROUP, XACK and XCLAIM cause no events."""
+        self.failed: dict[tuple[int, bytes], str] = {}
+        """By database: keys that can't be here what they are there, and why."""
 
     # ------------------------------------------------------------------------ steps
 
@@ -101,15 +109,30 @@ class Importer:
             return 0
         changed = self._follower.take()
         for number, keys in changed.items():
-            self._sync(number, (keys[at : at + SCANNED] for at in range(0, len(keys), SCANNED)))
+            self._sync(number, _grouped(keys))
         return sum(map(len, changed.values()))
 
+    def catch_up_groups(self) -> int:
+        """Copy what consumer groups have done; return how many streams differed."""
+        return sum(
+            self._sync(number, _grouped([key for database, key in self._streams if database == number]))
+            for number in range(DATABASES)
+        )
+
     def misses_changes(self) -> bool:
-        """Tell whether changes since the last call may be unknown, so that only a comparison finds them."""
-        if self._follower is None:
-            return True
-        missed, self._follower.has_gap = self._follower.has_gap, False
-        return missed
+        """Tell whether changes since `forget_gap` may be unknown, so that only a comparison finds them."""
+        self._has_gap |= self._follower is None or self._follower.take_gap()
+        return self._has_gap or len(self._streams) >= STREAMS_MAX
+
+    def forget_gap(self) -> None:
+        """Note that a comparison of everything begins."""
+        self.misses_changes()
+        self._has_gap = False
+
+    @property
+    def databases(self) -> set[int]:
+        """Those that have keys in the Redis, or have had some during this import."""
+        return {*self._source.databases(), *self._seen}
 
     def copy_functions(self) -> None:
         """Copy the libraries of functions, if the Redis knows some."""
@@ -142,23 +165,31 @@ class Importer:
         is_new: bool = False,
     ) -> int:
         """Have groups of keys copied, some at a time; return how many keys differed."""
-        waiting: deque[tuple[int, Future[Outcome]]] = deque()
+        waiting: deque[tuple[list[bytes], Future[Outcome]]] = deque()
         differed = 0
 
         def finish() -> int:
-            size, future = waiting.popleft()
+            keys, future = waiting.popleft()
             outcome = future.result()
-            self.failed.update(outcome.failed)
-            copied(size)
+            self._note(database, keys, outcome)
+            copied(len(keys))
             return len(outcome.differed)
 
         for keys in groups:
-            waiting.append((len(keys), self._pool.submit(self._copy_group, database, keys, is_new)))
+            waiting.append((keys, self._pool.submit(self._copy_group, database, keys, is_new)))
             if len(waiting) == WAITING_MAX:
                 differed += finish()
         while waiting:
             differed += finish()
         return differed
+
+    def _note(self, database: int, keys: list[bytes], outcome: Outcome) -> None:
+        self._seen.add(database)
+        for key in keys if self.failed else ():
+            self.failed.pop((database, key), None)
+        self.failed.update({(database, key): reason for key, reason in outcome.failed.items()})
+        if len(self._streams) < STREAMS_MAX:
+            self._streams.update((database, key) for key in outcome.streams)
 
     def _copy_group(self, database: int, keys: list[bytes], is_new: bool) -> Outcome:
         place = threading.get_ident(), database
@@ -186,12 +217,16 @@ class Importer:
             there = source.ask_all([["EXISTS", key] for key in keys])
             missing += [key for key, count in zip(keys, there, strict=True) if not count]
         source.close()
-        return self._sync(database, [missing] if missing else [])
+        return self._sync(database, _grouped(missing))
 
     def _clerk(self, database: int) -> BlockingClerk:
         if database not in self._clerks:
             self._clerks[database] = make_clerk(BlockingClerk, self._contact, self._seconds, database)
         return self._clerks[database]
+
+
+def _grouped(keys: list[bytes]) -> Iterator[list[bytes]]:
+    return (keys[at : at + SCANNED] for at in range(0, len(keys), SCANNED))
 
 
 def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: bool) -> bool:
@@ -205,11 +240,15 @@ def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: 
         with show_progress() as progress:
             _copy(importer, databases, not goes_on, progress, "copied")
             _catch_up(importer)
+            differed = _compare(importer, progress)
             if follows:
+                _catch_up(importer)
                 _follow(importer)
+                # A replica that loads its master's data anew publishes no events.
+                if importer.misses_changes() or source.is_replica():
+                    differed = _compare(importer, progress)
             importer.copy_functions()
-            _catch_up(importer)
-            differed = _compare(importer, databases, progress)
+            differed += _finish(importer)
         return _conclude(importer, source, differed)
     except KeyboardInterrupt:
         say("Interrupted. The same command with --continue goes on.", error=True)
@@ -231,38 +270,52 @@ def _catch_up(importer: Importer) -> None:
 
 
 def _follow(importer: Importer) -> None:
-    """Copy changes until Ctrl-C."""
-    say("In step with the Redis. Stop the programs that write to it, then press Ctrl-C here.")
-    sys.stdout.flush()
+    """Copy changes until Ctrl-C, which lets the round end: its keys would not be named again."""
+    stopping = False
+
+    def stop(*_: object) -> None:
+        nonlocal stopping
+        stopping = True
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a second one interrupts
+
+    before = signal.signal(signal.SIGINT, stop)
     try:
-        while True:
+        say("In step with the Redis. Stop the programs that write to it, then press Ctrl-C here.")
+        sys.stdout.flush()
+        while not stopping:
             importer.catch_up()
             time.sleep(PAUSE_SECONDS)
-    except KeyboardInterrupt:
-        say("")
+    finally:
+        signal.signal(signal.SIGINT, before)
+    say("")
 
 
-def _compare(importer: Importer, databases: Iterable[int], progress: Progress) -> int:
-    """Compare everything until nothing differs and no change was missed; return how many keys still do."""
+def _compare(importer: Importer, progress: Progress) -> int:
+    """Compare everything until nothing differs or no change was missed; return how many keys still do."""
     differed = 0
     for _ in range(COMPARISONS_MAX):
-        importer.misses_changes()
-        differed = _copy(importer, importer.check(True).keys() | databases, False, progress, "compared")
+        importer.forget_gap()
+        differed = _copy(importer, importer.databases, False, progress, "compared")
         if not (importer.misses_changes() and differed):
-            break
+            return 0
     return differed
 
 
+def _finish(importer: Importer) -> int:
+    """Copy the last changes; return how many keys clients still change."""
+    changed = 0
+    for _ in range(ROUNDS_MAX):
+        changed = importer.catch_up() + importer.catch_up_groups()
+        if not changed:
+            break
+        time.sleep(PAUSE_SECONDS)
+    return changed
+
+
 def _conclude(importer: Importer, source: Source, differed: int) -> bool:
-    """Copy what was changed during the comparison, and say how it ended."""
-    if not importer.misses_changes():
-        for _ in range(ROUNDS_MAX):
-            differed = importer.catch_up()
-            if not differed:
-                break
-            time.sleep(PAUSE_SECONDS)
+    """Say how it ended."""
     keys = sum(source.databases().values())
-    for key, reason in list(importer.failed.items())[:SHOWN]:
+    for (_, key), reason in list(importer.failed.items())[:SHOWN]:
         say(f"not copied: {key.decode(errors='backslashreplace')}: {reason}", error=True)
     if importer.failed:
         say(f"{len(importer.failed):,} of {keys:,} keys can't be the same here.", error=True)

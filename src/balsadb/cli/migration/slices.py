@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from balsadb.client.words import Word
 from balsadb.errors import CommandError
+from balsadb.kv.limits import VALUE_BYTES_MAX
 from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.streams import make_id, split_id
@@ -99,7 +100,11 @@ def _pairs(flat: list[Any]) -> Iterator[tuple[Any, Any]]:
 
 
 def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
-    """Tell whether a collection is the same in both places."""
+    """Tell whether a value is the same in both places."""
+    if here("TYPE", key).decode() != kind:
+        return False
+    if kind == "string":
+        return bool(there("GET", key) == here("GET", key))
     how = _KINDS[kind]
     if there(how.counter, key) != here(how.counter, key):
         return False
@@ -119,7 +124,11 @@ def _is_same(kind: str, answer: Any, expected: Any) -> bool:
 
 
 def copy(kind: str, there: Ask, write: Callable[[list[Sequence[Word]]], None], key: bytes) -> None:
-    """Write a collection anew, slice by slice."""
+    """Write a value anew: a collection slice by slice."""
+    if kind == "string":
+        value = there("GET", key)
+        write([["DEL", key] if value is None else ["SET", key, value]])
+        return
     how = _KINDS[kind]
     write([["DEL", key]])
     for found in how.slices(there, key):
@@ -140,8 +149,18 @@ def _deadlines(there: Ask, key: bytes, fields: list[bytes]) -> list[Sequence[Wor
     return [["HPEXPIREAT", key, time, "FIELDS", 1, field] for field, time in pairs if time > 0]
 
 
+def check_string(key: bytes, size: int) -> None:
+    """Refuse a string that is too long to be stored here."""
+    if size > VALUE_BYTES_MAX:
+        raise CommandError(f"{key!r} holds {size:,} bytes; a value may have {VALUE_BYTES_MAX >> 20} MiB here")
+
+
 def write(content: Content, run: Callable[[list[Sequence[Word]]], None], key: bytes) -> None:
-    """Write a collection that is in memory as a whole."""
+    """Write a value that is in memory as a whole."""
+    if isinstance(content, bytes):
+        check_string(key, len(content))
+        run([["SET", key, content]])
+        return
     run([["DEL", key]])
     match content:
         case Elements():

@@ -79,6 +79,10 @@ class Source:
             for name, facts in keyspace.items()
         }
 
+    def is_replica(self) -> bool:
+        """Tell whether it copies another Redis."""
+        return parse_info(self.ask("INFO", "replication")).get("role") != "master"
+
     def scan(self) -> Iterator[list[bytes]]:
         """Yield all keys, some at a time; one that moves may come twice."""
         cursor = b"0"
@@ -94,7 +98,7 @@ class Source:
         target = self._target
         who = make_credentials(target.username, target.password)
         line = Line(target.addresses[0], ANSWER_SECONDS, who, target.tls or None)
-        line.ask(["SELECT", self._database or target.database], time.monotonic() + ANSWER_SECONDS)
+        line.ask(["SELECT", self._database], time.monotonic() + ANSWER_SECONDS)
         return line
 
     def close(self) -> None:
