@@ -19,7 +19,7 @@ from balsadb.version import is_compiled
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src"
 BUILTINS = {"all", "any", "dict", "frozenset", "list", "max", "min", "next", "set", "sorted", "sum", "tuple"}
-WALKS_THROUGH_ALL = BUILTINS | {"deque", "extend", "fromkeys", "join", "nsmallest", "update"}
+WALKS_THROUGH_ALL = BUILTINS | {"accumulate", "deque", "extend", "fromkeys", "join", "nsmallest", "update"}
 """Functions that take a list for a generator without a difference; the compiler knows `next` by itself."""
 
 
