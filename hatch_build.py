@@ -94,18 +94,36 @@ async def put(servers):
         for number in range(100):
             await asyncio.gather(*(clerk.put(f"{number}:{i}", "value") for i in range(64)))
 
+SCRIPT = "redis.call('lpush', KEYS[1], redis.call('incr', KEYS[2])) return redis.call('expire', KEYS[1], 9)"
+ELEMENTS = (
+    "HSET h {0} v, HGET h {0}, LPUSH l {0} v, RPOP l, LINDEX l {0}, LTRIM l 0 2000, SADD s {0} m, SREM s m, "
+    "SISMEMBER s {0}, ZADD z {1} {0}, ZSCORE z {0}, ZRANK z {0}, ZRANGE z 0 9, SET {0} v NX EX 9, DEL {0}"
+)
+
+async def use_types(servers):
+    async with Clerk(servers) as clerk:
+        for number in range(60):
+            for words in ELEMENTS.split(", "):
+                some = [words.format(number * i % 500, number).split() for i in range(64)]
+                await asyncio.gather(*(clerk.execute(*command) for command in some))
+            await asyncio.gather(*(clerk.execute("EVAL", SCRIPT, 2, f"l{i}", "n") for i in range(64)))
+
 with LocalCluster() as cluster:
     for flags in "--spread", "--spread --pipeline 16", "--pipeline 16", "":
         operations = "--operation set --operation get --operation append --operation incr"
         run(f"bench --servers {','.join(cluster.servers)} --seconds 1 {operations} {flags}")
     asyncio.run(put(cluster.servers))
+    asyncio.run(use_types(cluster.servers))
     cluster.stop()
 run("sim --seed 1 --runs 4")
 """
-"""What the package does between the two times, so that the compiler sees what it is for."""
+"""What the package does between the two times, so that the compiler sees what it is for. Code that does not
+run here is made small instead of fast."""
 TRIAL_SECONDS_MAX = 120
 ROUNDED = ["-ffp-contract=off"]
 """A product and a sum in one instruction round once, and replicas on other processors twice (rule S4)."""
+DIRECT = ["-fvisibility=hidden"]
+"""Compiled functions call each other directly, and not through the dynamic linker's tables."""
 WATCHED = ["-fprofile-generate", "-fprofile-update=atomic"]
 INSTRUCTED = ["-fprofile-use", "-fprofile-correction", "-Wno-missing-profile", "-Wno-coverage-mismatch"]
 
@@ -189,7 +207,7 @@ def compile_modules(source: Path, home: Path) -> list[Path]:
 
         def build(flags: list[str]) -> None:
             for extension in extensions:
-                extension.extra_compile_args = [*plain[extension.name], *ROUNDED, *flags]
+                extension.extra_compile_args = [*plain[extension.name], *ROUNDED, *DIRECT, *flags]
                 extension.extra_link_args = flags
             command = builder(Distribution({"name": "balsadb", "ext_modules": extensions}))
             command.build_lib, command.build_temp, command.force = str(home / "out"), str(home / "o"), True
