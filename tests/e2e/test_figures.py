@@ -93,7 +93,8 @@ def test_what_is_written_shows_on_every_node(cluster):
     for node in cluster.nodes.values():
         until(lambda node=node: status(node)["keys"] == 202, "all is applied")
         assert status(node)["keys_by_database"] == [200, 0, 0, 2, *[0] * 12]
-        assert samples(node)["balsadb_database_keys"] == 202
+        # Scrapes within a tenth of a second get the same answer.
+        until(lambda node=node: samples(node)["balsadb_database_keys"] == 202, "a new scrape counts them")
     commands = sum(samples(node)["balsadb_commands_total"] for node in cluster.nodes.values())
     assert commands >= 200
     leading = cluster.nodes[leader]
