@@ -5,7 +5,7 @@ import {addressOf} from "./keys.js";
 import {Refused, TooLong, ask, binary, good, roughly, run, settings, shown} from "./redis.js";
 import {split} from "./words.js";
 
-const SLOW_SHOWN = 25, CLIENTS_SHOWN = 100, BIG_SHOWN = 20, SCAN_COUNT = 300, LISTEN_SECONDS = 3;
+const SLOW_SHOWN = 25, CLIENTS_SHOWN = 100, BIG_SHOWN = 20, SCAN_COUNT = 300, LISTEN_SECONDS = 3, LINE_MAX = 300;
 let looking = 0;
 
 /** Make a table; a head that begins with ">" stands over numbers. */
@@ -37,11 +37,15 @@ async function attempt(id, does) {
 }
 const fill = (id, make_content) => attempt(id, async () => byId(id).replaceChildren(await make_content()));
 
+function lineOf(words) {
+  const line = words.map((word) => shown(word)).join(" ");
+  return line.length > LINE_MAX ? line.slice(0, LINE_MAX) + "…" : line;
+}
 async function slow() {
   const found = await ask("SLOWLOG", "GET", SLOW_SHOWN);
   return table(["When", ">Took", "Command", "Client"], found.map(([, second, us, words, address, name]) => make("tr", "",
     make("td", "time", when(second * 1000)), make("td", "number", `${(us / 1000).toFixed(1)} ms`),
-    make("td", "value", words.map((word) => shown(word)).join(" ").slice(0, 300)), make("td", "", roughly(name || address)))),
+    make("td", "value", lineOf(words)), make("td", "", roughly(name || address)))),
   "No command has taken 10 ms or more (slowlog-log-slower-than).");
 }
 

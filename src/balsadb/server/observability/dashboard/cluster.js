@@ -12,8 +12,10 @@ const command = (text) => {
     await navigator.clipboard.writeText(text);
     copy.textContent = "Copied";
   });
+  // An element for each word, so that no line ends in the middle of a flag.
+  const words = text.split(" ").flatMap((word) => [" ", make("span", "", word)]).slice(1);
   // Browsers give pages the clipboard only over TLS and on this machine.
-  return make("div", "command", make("code", "", text), ...(navigator.clipboard ? [copy] : []));
+  return make("div", "command", make("code", "", ...words), ...(navigator.clipboard ? [copy] : []));
 };
 
 function show() {
@@ -36,7 +38,7 @@ function show() {
     make("section", "card", make("h2", "", "Members"), make("table", "rows", make("thead", "", make("tr", "", ...["Node", "Role", "Client address", "Peer address"].map((head) => make("th", "", head)))), make("tbody", "", ...rows))),
     make("section", "card", make("h2", "", "Add a node"), make("p", "", "Start it on its own machine, with the cluster's secrets, and wait until it has the data:"),
       command(`balsadb serve --id ${free} --data-dir /var/lib/balsadb --listen HOST:${clients} --peer-listen HOST:${peers} --join ${own.client_address}`), change(`member add ${newcomer}`)),
-    make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "Start the new node as above. One command puts it in the place of the lost one, here node " + lost.id + ":"),
+    make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "Start the new node as above. One command puts it in the place of another, for example node " + lost.id + ":"),
       change(`member replace ${lost.id} ${newcomer}`), make("p", "", "Without a new one:"), change(`member remove ${lost.id}`)),
     make("section", "card", make("h2", "", "Backup"), make("p", "", "The whole database as of now, in one file for balsadb restore. The download begins when the file is made."), backup, make("p", "", "The same without a browser:"), change("backup FILE")));
 }

@@ -97,7 +97,9 @@ function curve(title, unit, now, keys, help) {
   for (const key of keys) {
     let points = [];
     const flush = () => {
-      if (points.length) figure.append(drawing("polyline", {points: points.join(" ")}, key.style));
+      // A second between two without writes is a dot.
+      if (points.length === 1) figure.append(drawing("polyline", {points: `${points[0]} ${points[0]}`}, key.style + " alone"));
+      else if (points.length) figure.append(drawing("polyline", {points: points.join(" ")}, key.style));
       points = [];
     };
     samples.forEach((sample, place) => {
@@ -105,7 +107,6 @@ function curve(title, unit, now, keys, help) {
       if (value === null) return flush();
       const x = width - (samples.length - 1 - place);
       points.push(`${x},${(100 - 100 * value / most).toFixed(1)}`);
-      if (points.length === 1) points.push(`${x + 0.5},${(100 - 100 * value / most).toFixed(1)}`);
     });
     flush();
   }
@@ -146,7 +147,8 @@ function figures(status) {
   const rows = [
     ["Keys", count(status.keys)], ...(status.keys_by_database.slice(1).some((keys) => keys) ? databases : []), ["Sessions", count(status.sessions)], ["Client connections", count(status.connections)],
     ["Waiting requests and entries", count(waiting)], ["Log on disk", bytes(status.log_bytes)],
-    ["State on disk", bytes(status.state_bytes)], ["Memory", bytes(status.memory_bytes)], ["Up for", span(status.uptime_ms)],
+    ["State on disk", bytes(status.state_bytes)], ["Free on disk", bytes(status.disk_free_bytes)],
+    ["Memory", bytes(status.memory_bytes)], ["Up for", span(status.uptime_ms)],
   ];
   byId("figures-title").textContent = `This node (${status.id})`;
   byId("figures").replaceChildren(...rows.map(([name, value]) => make("tr", "", make("th", "", name), make("td", "number", value))));

@@ -5,7 +5,7 @@ import {layOut, packJson} from "./json.js";
 import {NAMES, patternOf, refresh} from "./keys.js";
 import {Refused, TooLong, ask, binary, good, hex, roughly, run, shown, text, unhex} from "./redis.js";
 
-const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, SEARCH_MS = 1500;
+const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, HEX_LINE = 16, SEARCH_MS = 1500;
 
 // The place of an element may have moved since it was read: nothing is done then.
 const AT_PLACE = "if redis.call('LINDEX', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ";
@@ -150,7 +150,7 @@ export async function openValue(key, mayEdit) {
       box.replaceChildren(back, title, problem, make("p", "", "There is no such key."), ...(editable ? [beginnings(key)] : []));
       return;
     }
-    const facts = make("p", "quiet", `${NAMES[type] || type}, ${typeof size === "number" ? bytes(size) : "–"}, ` + (ttl >= 0 ? `expires in ${span(ttl)} (${when(Date.now() + ttl)})` : "does not expire"));
+    const facts = make("p", "quiet", `${NAMES[type] || type}, ${typeof size === "number" ? `takes ${bytes(size)}` : "–"}, ` + (ttl >= 0 ? `expires in ${span(ttl)} (${when(Date.now() + ttl)})` : "does not expire"));
     const body = make("div");
     box.replaceChildren(back, title, facts, ...(editable ? [tools(key, ttl, problem)] : []), problem, body);
     await (type === "string" ? showString(key, body, problem) : type in COLLECTIONS ? showCollection(key, type, body, problem)
@@ -215,7 +215,8 @@ async function showString(key, body, problem) {
   if (length > STRING_PAGE) return showParts(key, body, problem, length, 0);
   const value = await ask("GET", key), plain = value === null ? null : text(value);
   const laidOut = plain === null ? null : layOut(plain);
-  const editor = field(laidOut === null ? value || "" : binary(laidOut), "Value", Math.min(24, Math.max(3, (laidOut || plain || "").split("\n").length + 1)));
+  const lines = plain === null ? Math.ceil(length / HEX_LINE) : (laidOut || plain).split("\n").length;
+  const editor = field(laidOut === null ? value || "" : binary(laidOut), "Value", Math.min(24, Math.max(3, lines + 1)));
   editor.area.readOnly = !editable;
   body.replaceChildren(make("p", "quiet", `${count(length)} ${length === 1 ? "byte" : "bytes"}` + (laidOut !== null ? ", JSON, laid out here" : plain === null ? ", no text: as hexadecimal digits" : "")), editor.area);
   if (!editable) return;
@@ -246,7 +247,7 @@ async function showParts(key, body, problem, length, at) {
 
 async function showCollection(key, type, body, problem) {
   const kind = COLLECTIONS[type], total = await ask(kind.size, key);
-  const rows = make("tbody"), table = make("table", "rows", make("thead", "", make("tr", "", ...kind.columns.map((name) => make("th", "", name)), ...(editable ? [make("td")] : []))), rows);
+  const rows = make("tbody"), table = make("table", "rows " + type, make("thead", "", make("tr", "", ...kind.columns.map((name) => make("th", "", name)), ...(editable ? [make("td")] : []))), rows);
   const said = make("p", "quiet"), more = button("More", () => attempt(problem, load));
   let at = null, size = PAGE, match = "", turn = 0;
   /** Read the next page, or with a pattern look on until something is found, but not for long. */
