@@ -27,6 +27,7 @@ HOT = (
     "raft/*.py",
     "kv/*.py",
     "kv/commands/*.py",
+    "kv/rdb/*.py",
     "replica/*.py",
     "replica/batching/*.py",
     "resp/*.py",

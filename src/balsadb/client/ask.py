@@ -66,19 +66,23 @@ class Line:
         """Send commands in one go and return their answers; an error is a `CommandError` among them."""
         with self._explained():
             self._connection.sendall(b"".join([encode(*command) for command in commands]))
-        return [to_python(self.receive(deadline)) for _ in commands]
+        self._wait_for(len(commands), deadline)
+        return [to_python(self._replies.popleft()) for _ in commands]
 
     def receive(self, deadline: float | None = None) -> Reply:
         """Return what the server sends next. None: wait for it without end."""
+        self._wait_for(1, deadline)
+        return self._replies.popleft()
+
+    def _wait_for(self, count: int, deadline: float | None) -> None:
         with self._explained():
-            while not self._replies:
+            while len(self._replies) < count:
                 left = None if deadline is None else max(0.001, deadline - time.monotonic())
                 self._connection.settimeout(left)
                 piece = self._connection.recv(RECEIVE_BYTES)
                 if not piece:
                     raise OutcomeUnknown(f"{self._where} closed the connection without an answer")
                 self._replies.extend(self._parser.feed(piece))
-        return self._replies.popleft()
 
     def close(self) -> None:
         """Close the connection."""

@@ -157,6 +157,8 @@ def classify(words: tuple[object, ...]) -> Kind:
 def to_python(reply: Reply) -> Any:
     """Return an answer in Python's own types; an error inside an array becomes a `CommandError` value."""
     match reply:
+        case bytes() | int() | None:  # most are, and compiled code asks for the other classes by name
+            return reply
         case Status(text):
             return text
         case list():

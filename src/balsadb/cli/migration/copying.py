@@ -1,7 +1,7 @@
 """Making keys here what they are in a Redis.
 
-One operation does everything: it reads keys in both places, and writes those that differ. To copy, to go on
-after an interruption, to catch up with what clients have changed and to compare at the end are all this.
+Keys are read in both places, and those that differ are written: to catch up with what clients have changed
+and to compare are the same.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ _STREAM_TYPES: Final = 15, 19, 21
 class Outcome:
     """What became of some keys."""
 
+    keys: list[bytes]
     differed: list[bytes] = field(default_factory=list)
     """Keys that were written or removed here."""
     failed: dict[bytes, str] = field(default_factory=dict)
@@ -53,52 +54,54 @@ class Copier:
         self._clerk = clerk
         self._tells_dates = True
 
+    def copy(self, keys: list[bytes]) -> Outcome:
+        """Write keys that are not here."""
+        return self.sync(keys, is_new=True)
+
+    def copy_missing(self, keys: list[bytes]) -> Outcome:
+        """Write those keys that are not here, and leave the others."""
+        if self._clerk.exists(*keys) == len(keys):
+            return Outcome([])
+        counts = self._ask_all([(b"EXISTS", key) for key in keys])
+        return self.copy([key for key, count in zip(keys, counts, strict=True) if count != 1])
+
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
         """Make keys here what they are there. `is_new`: none of them is here."""
-        outcome = Outcome()
-        sizes = self._source.ask_all([["MEMORY", "USAGE", key] for key in keys])
-        gone = [key for key, size in zip(keys, sizes, strict=True) if size is None]
-        if gone and not is_new:
-            removed = self._ask_all([["DEL", key] for key in gone])
-            outcome.differed += [key for key, count in zip(gone, removed, strict=True) if count]
-        there = [(key, size if isinstance(size, int) else 0) for key, size in zip(keys, sizes, strict=True)]
-        there = [(key, size) for (key, size), told in zip(there, sizes, strict=True) if told is not None]
-        small = [(key, size) for key, size in there if size <= WHOLE_BYTES_MAX]
-        for some in _together(small):
+        outcome = Outcome(keys)
+        told = self._source.ask_all([(b"MEMORY", b"USAGE", key) for key in keys])
+        sized = [(key, size if isinstance(size, int) else 0) for key, size in zip(keys, told, strict=True)]
+        for some in _together([one for one in sized if one[1] <= WHOLE_BYTES_MAX]):
             self._sync_whole(some, is_new, outcome)
-        for key, size in there:
+        for key, size in sized:
             if size > WHOLE_BYTES_MAX:
                 self._sync_slices(key, outcome)
         return outcome
 
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
         """Compare and write keys as `DUMP` and `RESTORE` bring them."""
-        theirs = list(
-            zip(self._source.ask_all([["DUMP", key] for key in keys]), self._dates(keys), strict=True)
-        )
-        ours: list[tuple[Any, Any]] = [(None, 0)] * len(keys)
+        payloads, dates = self._source.ask_all([(b"DUMP", key) for key in keys]), self._dates(keys)
+        ours: list[Any] = [None] * (2 * len(keys))
         if not is_new:
-            answers = self._ask_all([[name, key] for key in keys for name in ("DUMP", "PEXPIRETIME")])
-            ours = list(zip(answers[::2], answers[1::2], strict=True))
-        commands: list[Sequence[Word]] = []
-        for name, (payload, date), (own, own_date) in zip(keys, theirs, ours, strict=True):
+            ours = self._ask_all([(name, key) for key in keys for name in (b"DUMP", b"PEXPIRETIME")])
+        commands: list[tuple[bytes, ...]] = []
+        for key, payload, date, own, own_date in zip(
+            keys, payloads, dates, ours[::2], ours[1::2], strict=True
+        ):
             if isinstance(payload, CommandError):
                 raise payload
-            if payload is not None and _may_have_groups(payload):
-                outcome.streams.append(name)
             if payload is None:
-                commands.append(["DEL", name])  # it has expired, or was deleted, a moment ago
-            elif not (
-                isinstance(own, bytes) and self._is_same_date(date, own_date) and is_same(payload, own)
-            ):
-                commands.append(["RESTORE", name, max(0, date), payload, "REPLACE", "ABSTTL"])
-        written = [command[1] for command in commands]
-        for key, command, answer in zip(written, commands, self._ask_all(commands), strict=True):
-            assert isinstance(key, bytes)
+                if own is not None:
+                    commands.append((b"DEL", key))
+                continue
+            if _may_have_groups(payload):
+                outcome.streams.append(key)
+            if not (isinstance(own, bytes) and self._is_same_date(date, own_date) and is_same(payload, own)):
+                commands.append((b"RESTORE", key, b"%d" % max(0, date), payload, b"REPLACE", b"ABSTTL"))
+        for command, answer in zip(commands, self._ask_all(commands), strict=True):
             if isinstance(answer, BalsaError):
-                self._sync_slices(key, outcome)  # it has too many elements to be written at once
-            elif command[0] == "RESTORE" or answer:
-                outcome.differed.append(key)
+                self._sync_slices(command[1], outcome)  # it has too many elements to be written at once
+            elif answer:
+                outcome.differed.append(command[1])
 
     def _sync_slices(self, key: bytes, outcome: Outcome) -> None:
         """Compare and write a key in slices."""
@@ -122,7 +125,7 @@ class Copier:
     def _dates(self, keys: list[bytes]) -> list[int]:
         """Return when keys of the Redis expire, in milliseconds since 1970; less than 1 for never."""
         if self._tells_dates:
-            dates = self._source.ask_all([["PEXPIRETIME", key] for key in keys])
+            dates = self._source.ask_all([(b"PEXPIRETIME", key) for key in keys])
             if not any(isinstance(date, CommandError) for date in dates):
                 return dates
             self._tells_dates = False
@@ -133,7 +136,7 @@ class Copier:
 
     def _is_same_date(self, date: int, own: int) -> bool:
         tolerance = 0 if self._tells_dates else EXPIRY_TOLERANCE_MS
-        return bool(abs(max(date, 0) - max(own, 0)) <= tolerance)
+        return date == own or bool(abs(max(date, 0) - max(own, 0)) <= tolerance)
 
     # ----------------------------------------------------------------------- here
 

@@ -1,8 +1,9 @@
 """`balsadb import`: everything that a Redis holds, while its clients go on.
 
-All keys are copied; then those that were changed meanwhile, again and again until few are left; then both are
-compared key by key. What differs for more than a moment is copied once more, or named at the end.
-With `--follow` changes are copied after that, so a switch-over waits for the last changes only.
+One pass goes through the keys of the Redis and copies those that are missing here. Another one goes through
+the keys here, in the order in which they lie on disk, and compares each with the Redis. Keyspace events tell
+what clients change meanwhile, which is copied in between. What differs for more than a moment is copied once
+more, or named at the end. With `--follow` a switch-over waits for the last changes only.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
@@ -35,8 +37,10 @@ THREADS: Final = 4
 """How many copy at a time; each waits for the Redis or for us most of the time."""
 WAITING_MAX: Final = 4 * THREADS
 """Groups of keys that may wait for them."""
+PASSED_GROUPS: Final = 256
+"""Groups of keys that a pass goes through before it copies what has changed meanwhile."""
 ROUNDS_MAX: Final = 20
-"""How often what has changed meanwhile is copied before the comparison."""
+"""How often what has changed meanwhile is copied after a pass."""
 COMPARISONS_MAX: Final = 3
 """How often everything is compared where changes can't be followed."""
 FEW: Final = 1_000
@@ -45,6 +49,8 @@ STREAMS_MAX: Final = 100_000
 """Streams with consumer groups that are remembered. With more a switch-over compares everything."""
 SHOWN: Final = 10
 PAUSE_SECONDS: Final = 0.5
+
+_Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
 
 
 class Importer:
@@ -95,13 +101,24 @@ class Importer:
         self._stack.callback(follower.stop)
         return ""
 
-    def copy(self, databases: Iterable[int], is_new: bool, copied: Callable[[int], None]) -> int:
-        """Make all keys here what they are there; return how many differed."""
-        return sum(
-            self._sync(number, self._scan(number), copied, is_new)
-            + (0 if is_new else self._remove_others(number))
-            for number in databases
+    def copy(self, progress: Progress, is_new: bool = False) -> int:
+        """Copy the keys that are missing here; return how many. `is_new`: all of them are."""
+        return self._pass(
+            progress, "copied", self._scan_there, Copier.copy if is_new else Copier.copy_missing
         )
+
+    def compare(self, progress: Progress) -> int:
+        """Make the keys that are here what they are there; return how many differed."""
+        return self._pass(progress, "compared", self._scan_here, Copier.sync)
+
+    def may_lack_keys(self) -> bool:
+        """Tell whether the Redis may have keys that no pass has seen and no event has named."""
+        return self.misses_changes() or self._source.is_replica()  # one that loads anew publishes no events
+
+    def has_fewer_keys(self) -> bool:
+        """Tell whether a database has fewer keys here than there."""
+        there = self._source.databases()
+        return any(self._clerk(number).execute("DBSIZE") < count for number, count in there.items())
 
     def catch_up(self) -> int:
         """Copy what was changed since the last time; return how many keys that were."""
@@ -129,11 +146,6 @@ class Importer:
         self.misses_changes()
         self._has_gap = False
 
-    @property
-    def databases(self) -> set[int]:
-        """Those that have keys in the Redis, or have had some during this import."""
-        return {*self._source.databases(), *self._seen}
-
     def copy_functions(self) -> None:
         """Copy the libraries of functions, if the Redis knows some."""
         with suppress(CommandError):
@@ -151,73 +163,71 @@ class Importer:
 
     # ------------------------------------------------------------------------ parts
 
-    def _scan(self, database: int) -> Iterator[list[bytes]]:
+    def _pass(
+        self, progress: Progress, what: str, scan: Callable[[int], Iterator[list[bytes]]], work: _Work
+    ) -> int:
+        """Go through all databases that have keys in the Redis or have had some; return how many differed."""
+        counts = self.check(True)
+        self._seen.update(counts)
+        advance = partial(progress.advance, progress.add_task(what, total=sum(counts.values())))
+        differed = 0
+        for number in sorted(self._seen):
+            groups = scan(number)
+            for first in groups:
+                differed += self._sync(
+                    number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
+                )
+                self.catch_up()  # while no group is under way, whose older values would overwrite these
+        return differed
+
+    def _scan_there(self, database: int) -> Iterator[list[bytes]]:
         source = self._source.copy()
         source.select(database)
         yield from source.scan()
         source.close()
 
+    def _scan_here(self, database: int) -> Iterator[list[bytes]]:
+        return _grouped(self._clerk(database).scan(count=SCANNED))
+
     def _sync(
         self,
         database: int,
         groups: Iterable[list[bytes]],
-        copied: Callable[[int], None] = lambda _: None,
-        is_new: bool = False,
+        work: _Work = Copier.sync,
+        done: Callable[[int], None] = lambda _: None,
     ) -> int:
         """Have groups of keys copied, some at a time; return how many keys differed."""
-        waiting: deque[tuple[list[bytes], Future[Outcome]]] = deque()
+        waiting: deque[tuple[int, Future[Outcome]]] = deque()
         differed = 0
 
         def finish() -> int:
-            keys, future = waiting.popleft()
+            count, future = waiting.popleft()
             outcome = future.result()
-            self._note(database, keys, outcome)
-            copied(len(keys))
+            self._note(database, outcome)
+            done(count)
             return len(outcome.differed)
 
         for keys in groups:
-            waiting.append((keys, self._pool.submit(self._copy_group, database, keys, is_new)))
+            waiting.append((len(keys), self._pool.submit(self._work, work, database, keys)))
             if len(waiting) == WAITING_MAX:
                 differed += finish()
         while waiting:
             differed += finish()
         return differed
 
-    def _note(self, database: int, keys: list[bytes], outcome: Outcome) -> None:
+    def _note(self, database: int, outcome: Outcome) -> None:
         self._seen.add(database)
-        for key in keys if self.failed else ():
+        for key in outcome.keys if self.failed else ():
             self.failed.pop((database, key), None)
         self.failed.update({(database, key): reason for key, reason in outcome.failed.items()})
         if len(self._streams) < STREAMS_MAX:
             self._streams.update((database, key) for key in outcome.streams)
 
-    def _copy_group(self, database: int, keys: list[bytes], is_new: bool) -> Outcome:
+    def _work(self, work: _Work, database: int, keys: list[bytes]) -> Outcome:
         place = threading.get_ident(), database
         if place not in self._copiers:
             self._copiers[place] = Copier(self._source, self._clerk(database), database)
-        return self._copiers[place].sync(keys, is_new)
-
-    def _remove_others(self, database: int) -> int:
-        """Compare the keys that are only here, which removes them."""
-        clerk = self._clerk(database)
-
-        def groups() -> Iterator[list[bytes]]:
-            found: list[bytes] = []
-            for key in clerk.scan(count=SCANNED):
-                found.append(key)
-                if len(found) == SCANNED:
-                    yield found
-                    found = []
-            yield found
-
-        source = self._source.copy()
-        source.select(database)
-        missing = []
-        for keys in groups():
-            there = source.ask_all([["EXISTS", key] for key in keys])
-            missing += [key for key, count in zip(keys, there, strict=True) if not count]
-        source.close()
-        return self._sync(database, _grouped(missing))
+        return work(self._copiers[place], keys)
 
     def _clerk(self, database: int) -> BlockingClerk:
         if database not in self._clerks:
@@ -225,8 +235,10 @@ class Importer:
         return self._clerks[database]
 
 
-def _grouped(keys: list[bytes]) -> Iterator[list[bytes]]:
-    return (keys[at : at + SCANNED] for at in range(0, len(keys), SCANNED))
+def _grouped(keys: Iterable[bytes]) -> Iterator[list[bytes]]:
+    rest = iter(keys)
+    while group := list(islice(rest, SCANNED)):
+        yield group
 
 
 def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: bool) -> bool:
@@ -234,18 +246,15 @@ def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: 
     source = Source(url)
     importer = Importer(source, contact, seconds)
     try:
-        databases = importer.check(goes_on)
+        importer.check(goes_on)
         if reason := importer.follow():
             say(f"What clients change meanwhile can't be followed ({reason}), so stop them first.")
         with show_progress() as progress:
-            _copy(importer, databases, not goes_on, progress, "copied")
-            _catch_up(importer)
+            importer.copy(progress, is_new=not goes_on)
             differed = _compare(importer, progress)
             if follows:
-                _catch_up(importer)
                 _follow(importer)
-                # A replica that loads its master's data anew publishes no events.
-                if importer.misses_changes() or source.is_replica():
+                if importer.may_lack_keys():
                     differed = _compare(importer, progress)
             importer.copy_functions()
             differed += _finish(importer)
@@ -255,12 +264,6 @@ def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: 
         raise
     finally:
         importer.close()
-
-
-def _copy(importer: Importer, databases: Iterable[int], is_new: bool, progress: Progress, what: str) -> int:
-    counts = importer.check(True)
-    task = progress.add_task(what, total=sum(counts.values()))
-    return importer.copy(databases, is_new, partial(progress.advance, task))
 
 
 def _catch_up(importer: Importer) -> None:
@@ -294,9 +297,14 @@ def _compare(importer: Importer, progress: Progress) -> int:
     """Compare everything until nothing differs or no change was missed; return how many keys still do."""
     differed = 0
     for _ in range(COMPARISONS_MAX):
+        searches = importer.may_lack_keys()
         importer.forget_gap()
-        differed = _copy(importer, importer.databases, False, progress, "compared")
-        if not (importer.misses_changes() and differed):
+        differed = importer.compare(progress)
+        _catch_up(importer)
+        searches = searches or importer.has_fewer_keys()
+        if searches:
+            differed += importer.copy(progress)
+        if not importer.misses_changes() or (searches and not differed):
             return 0
     return differed
 
