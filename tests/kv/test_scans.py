@@ -71,6 +71,13 @@ def test_patterns_and_types_filter(timed):
     assert scan_all(timed.read, b"TYPE", b"list") == []
 
 
+@pytest.mark.parametrize("kind", ["string", "hash", "list", "set", "zset", "stream"])
+def test_a_scan_by_type_returns_the_keys_of_that_type_alone(fed, kind):
+    fed.batch("SET string v", "HSET hash f v", "RPUSH list v", "SADD set v", "ZADD zset 1 v")
+    fed.do("XADD stream * f v")
+    assert scan_all(fed.read, b"TYPE", kind.encode()) == [kind.encode()]
+
+
 @pytest.mark.parametrize(
     ("command", "reply"),
     [

@@ -25,7 +25,7 @@ from balsadb.kv.cell import Cell
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, decode_page
 from balsadb.kv.sessions import Session
-from balsadb.kv.store import Record
+from balsadb.kv.store import Record, deadline_of
 
 RECORDS_VERSION: Final = 3
 """Newest version of the records alone, which is all that a backup takes of a state."""
@@ -78,6 +78,13 @@ def decode_record(data: bytes) -> Record:
     if deadline > _NUMBER_MAX:
         raise LocalFault(f"a record has the deadline {deadline}")
     return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
+
+
+def decode_deadline(data: bytes) -> int:
+    """Return the deadline of an encoded record or 0, without the work of decoding its value."""
+    if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
+        return 0
+    return deadline_of(decode_record(data))
 
 
 class Batch(Protocol):

@@ -35,8 +35,8 @@ from rocksdict import (
 
 from balsadb.errors import DataError, LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, decode_bookkeeping
-from balsadb.kv.cut import decode_record
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.cut import decode_deadline, decode_record
+from balsadb.kv.store import Record
 from balsadb.raft.types import Index
 from balsadb.storage.cut_batch import (
     BOOKKEEPING,
@@ -225,7 +225,7 @@ class StateStore:
                 break
             record = cursor.value()
             size += len(record)
-            found.append((stored_name(key), deadline_of(decode_record(record))))
+            found.append((stored_name(key), decode_deadline(record)))
             cursor.next()
         self._do("read", cursor.status)
         return found, then

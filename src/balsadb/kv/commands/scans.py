@@ -10,6 +10,7 @@ from typing import Final
 
 from balsadb.kv.batch import ASKED, ASKED_WORDS
 from balsadb.kv.command import Command, Kind
+from balsadb.kv.commands.keys import type_of
 from balsadb.kv.commands.local import local
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.cursors import CURSOR_MAX
@@ -42,7 +43,8 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
     cursor = _cursor(argv[1])
     if cursor is None:
         return INVALID_CURSOR
-    count, pattern, kind = SCAN_KEYS, b"*", b"string"
+    count, pattern = SCAN_KEYS, b"*"
+    kind: bytes | None = None
     for at in range(2, len(argv), 2):
         option, value = argv[at], argv[at + 1 : at + 2]
         if not value:
@@ -63,10 +65,10 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
                 return SYNTAX_ERROR
     if len(pattern) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
-    return _scan(space, cursor, min(count, SCAN_KEYS_MAX), Glob(pattern), kind == b"string")
+    return _scan(space, cursor, min(count, SCAN_KEYS_MAX), Glob(pattern), kind)
 
 
-def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, strings: bool) -> Reply:
+def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
     start = space.cursors.position(cursor) if cursor else b""
     keys, then, _ = space.slice(start, count)
     found: list[Reply] = []
@@ -76,9 +78,14 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, strings: bool) -
             then = key
             break
         left -= len(key) + 1
-        if strings and glob.matches(key):
+        if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
             found.append(key)
     return [b"%d" % (0 if then is None else space.cursors.cursor(then)), found]
+
+
+def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
+    record = space.get(key)
+    return record is not None and type_of(record[0]).text == kind
 
 
 def _cursor(text: bytes) -> int | None:
