@@ -22,13 +22,15 @@ from mutants.catalogue import MUTANTS, Mutant
 from mutants.planting import planted
 
 TESTS = Path(__file__).parent.parent
+PLAIN_RUNS = int(os.environ.get("BALSADB_PLAIN_RUNS", "0"))
+"""Not 0: a bug is sought in so many runs of `balsadb sim --seed 0`, without its mixture of faults."""
 
 
 class Catch(NamedTuple):
     """How a bug was found."""
 
-    seed: int | None
-    """The first seed that failed; None for none, and for a scenario."""
+    runs: int
+    """Simulated runs up to the first one that failed; 0 for a scenario."""
     kind: Kind
     found_by: str
     """The checker, the exception, or the scenario."""
@@ -42,17 +44,14 @@ def hunt(name: str) -> Catch:
 
 
 def _search(mutant: Mutant) -> Catch:
+    seeds = range(PLAIN_RUNS) or range(mutant.first, mutant.first + mutant.seeds)
     with planted(mutant.edits):
+        outcomes = (run_seed(seed)[0] for seed in seeds) if PLAIN_RUNS else failures(seeds, mutant.focus)
         # A search that gives up has found nothing, and another seed may show the same more plainly.
-        found = (
-            outcome
-            for outcome in failures(range(mutant.first, mutant.first + mutant.seeds), mutant.focus)
-            if not gave_up(outcome)
-        )
-        failed = next(found, None)
+        failed = next((one for one in outcomes if one.kind is not Kind.PASSED and not gave_up(one)), None)
     if failed is None:
-        return Catch(None, Kind.PASSED, "", f"{mutant.seeds} seeds passed")
-    return Catch(failed.seed, failed.kind, failed.found_by, failed.problem)
+        return Catch(len(seeds), Kind.PASSED, "", f"{len(seeds)} seeds passed")
+    return Catch(failed.seed - seeds.start + 1, failed.kind, failed.found_by, failed.problem)
 
 
 def gave_up(outcome: Outcome) -> bool:
@@ -63,10 +62,10 @@ def gave_up(outcome: Outcome) -> bool:
 def failures(seeds: Iterable[int], focus: Mapping[str, float | bool]) -> Iterator[Outcome]:
     """Run seeds with some fields of the fault plan fixed, and yield what fails.
 
-    The clients of `sim/feeds` cost time, and are there only for the bugs that need them.
+    The clients of `sim/feeds` and `sim/bulk.py` are there only for the bugs that need them.
     """
     for seed in seeds:
-        plan = structs.replace(draw(random.Random(seed)), **{"feeds": False, **focus})
+        plan = structs.replace(draw(random.Random(seed)), **{"feeds": False, "bulk": False, **focus})
         outcome, _ = run_seed(seed, plan)
         if outcome.kind is not Kind.PASSED:
             yield outcome
@@ -83,7 +82,7 @@ def _play(mutant: Mutant) -> Catch:
     with planted(mutant.edits):
         status, told = _run_test(scenario)
     found = status == pytest.ExitCode.TESTS_FAILED
-    return Catch(None, Kind.SAFETY if found else Kind.PASSED, scenario if found else "", told)
+    return Catch(0, Kind.SAFETY if found else Kind.PASSED, scenario if found else "", told)
 
 
 @cache

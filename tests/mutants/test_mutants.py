@@ -53,10 +53,11 @@ def under_way(request, pool):
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_bug_on_purpose_is_found(mutant, under_way):
+def test_a_bug_on_purpose_is_found(mutant, under_way, record_property):
     catch = under_way[mutant.name].result()
     assert catch.kind is not Kind.PASSED, f"{mutant.name} survives: {catch.problem}"
     assert catch.kind is not Kind.CRASH or catch.found_by in STOPS, catch.problem
+    record_property("found", f"{catch.runs or 'test':>4}  {mutant.name}: {catch.found_by}")
 
 
 @pytest.mark.slow

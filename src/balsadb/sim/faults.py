@@ -81,6 +81,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Not a fault: programs use a Clerk beside the other clients, see `clerks.py`."""
     feeds: bool = False
     """Not a fault: clients wait, listen and follow keys beside the other clients, see `feeds/`."""
+    bulk: bool = False
+    """Not a fault: the clients of `bulk.py` take the place of all others but those of `types.py`."""
     small_caches: bool = False
     """Tiny entry caches and batches, so that entries are read back from the log all the time (rule B2)."""
 
@@ -99,6 +101,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     types = aside.random() < 0.25
     clerks = aside.random() < 0.15
     feeds = aside.random() < 0.2
+    bulk = aside.random() < 0.08
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -134,4 +137,5 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         types=types,
         clerks=clerks,
         feeds=feeds,
+        bulk=bulk,
     )

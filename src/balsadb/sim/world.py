@@ -19,6 +19,7 @@ from balsadb.raft.node import Role
 from balsadb.raft.types import NOBODY, Configuration, Index, Member, NodeId, Term
 from balsadb.replica import Replica
 from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.sim.bulk import BulkClient
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
 from balsadb.sim.checkers.ledger import check_ledger
@@ -94,29 +95,43 @@ class World:
         self._rewrites = rng.random() < 0.5
         keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
         self._keys = keys
-        self.clients: list[Client | SessionClient | Guest | ClerkClient | Visitor] = [
-            Client(self, number, self._fork(rng), keys, self._rewrites)
-            for number in range(1, rng.randint(2, 8) + 1)
-        ]
-        self._rng = self._fork(rng)
-        for number in range(len(self.clients) + 1, len(self.clients) + rng.choice((0, 0, 1, 2, 4)) + 1):
-            self.clients.append(SessionClient(self, number, self._fork(rng), keys, self._rewrites))
-        if self.plan.users:
-            self.clients.append(Guest(self, len(self.clients) + 1, random.Random(f"guest of {seed}")))
-        for number in range(len(self.clients) + 1, len(self.clients) + 1 + TYPES_CLIENTS * self.plan.types):
-            self.clients.append(TypesClient(self, number, random.Random(f"types of {seed} {number}")))
-        for number in range(len(self.clients) + 1, len(self.clients) + 1 + CLERKS * self.plan.clerks):
-            rng = random.Random(f"clerks of {seed} {number}")
-            self.clients.append(ClerkClient(self, number, rng, keys, self._rewrites))
-        self.feeds = Feeds(self, seed, len(self.clients) + 1) if self.plan.feeds else None
-        if self.feeds is not None:
-            self.clients += self.feeds.clients
+        self.clients: list[Client | SessionClient | Guest | ClerkClient | Visitor] = []
+        self.feeds: Feeds | None = None
+        if self.plan.bulk:
+            self._rng = self._fork(rng)
+            for number in range(1, rng.randint(1, 2) + 1):
+                self.clients.append(BulkClient(self, number, self._fork(rng)))
+            self._add_types_clients()
+        else:
+            self._add_clients(rng)
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
         """When each server was asked last."""
         self._finals: list[Operation] = []
         self._answered: set[NodeId] = set()
         """Servers whose final values were read; negative: that have answered a separate read."""
+
+    def _add_clients(self, rng: random.Random) -> None:
+        clients, keys, seed = self.clients, self._keys, self.seed
+        for number in range(1, rng.randint(2, 8) + 1):
+            clients.append(Client(self, number, self._fork(rng), keys, self._rewrites))
+        self._rng = self._fork(rng)
+        for number in range(len(clients) + 1, len(clients) + rng.choice((0, 0, 1, 2, 4)) + 1):
+            clients.append(SessionClient(self, number, self._fork(rng), keys, self._rewrites))
+        if self.plan.users:
+            clients.append(Guest(self, len(clients) + 1, random.Random(f"guest of {seed}")))
+        self._add_types_clients()
+        for number in range(len(clients) + 1, len(clients) + 1 + CLERKS * self.plan.clerks):
+            rng = random.Random(f"clerks of {seed} {number}")
+            clients.append(ClerkClient(self, number, rng, keys, self._rewrites))
+        if self.plan.feeds:
+            self.feeds = feeds = Feeds(self, seed, len(clients) + 1)
+            clients += feeds.clients
+
+    def _add_types_clients(self) -> None:
+        first = len(self.clients) + 1
+        for number in range(first, first + TYPES_CLIENTS * self.plan.types):
+            self.clients.append(TypesClient(self, number, random.Random(f"types of {self.seed} {number}")))
 
     @staticmethod
     def _fork(rng: random.Random) -> random.Random:

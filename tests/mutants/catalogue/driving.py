@@ -1,6 +1,6 @@
 """The drive loop and the writer of cuts: sync, then send, then answer (rules W4, C1, R5)."""
 
-from mutants.catalogue.mutant import mutant, scripted
+from mutants.catalogue.mutant import BULK, mutant, scripted
 
 BEHIND = {"small_caches": True, "nodes": 3, "crashes": 60.0, "coups": 60.0}
 """Followers that need entries which are only on disk any more."""
@@ -169,14 +169,22 @@ DRIVING = (
         ("server.runtime.cuts:CutWriter._counted", "keys, present)", "keys, present + 1)"),
         focus=CUTS,
     ),
-    scripted(
+    mutant(
         "WATCH misses an expiry when more is due than an entry removes",
         "S6, S7",
-        "kv/test_watching.py::test_a_key_that_has_expired_has_changed_though_its_entry_removes_others_first",
+        100,
         (
             "kv.keyspace:Keyspace.version",
             "record = self.get(key)",
             "record = self.records.get(self.name(key))",
         ),
+        focus=BULK,
+    ),
+    mutant(
+        "a FLUSHALL in a transaction does not reach the disk",
+        "C1, S5",
+        40,
+        ("kv.cut:Cut.build", "batch.clear()", "pass"),
+        focus=BULK,
     ),
 )

@@ -81,6 +81,8 @@ TYPES = {"types": True, "small_cuts": True, "crashes": 60.0, "nodes": 3}
 """Collections that go to the disk and back all the time."""
 FEEDS = {"feeds": True, "nodes": 3, "crashes": 20.0, "coups": 120.0, "small_cuts": True}
 """Clients that wait, listen and follow keys, on nodes that come and go."""
+BULK = {"bulk": True, "types": False, "nodes": 3, "small_cuts": True}
+"""Keys that come, expire and go by the thousand."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -94,5 +96,6 @@ FOCUSES = {
     "changes": CHANGES,
     "types": TYPES,
     "feeds": FEEDS,
+    "bulk": BULK,
 }
 """All of them, by name. The code as it is passes under each."""
