@@ -39,7 +39,7 @@ from balsadb.kv.merging import merged, outside
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, Value
 from balsadb.kv.presence import Presence
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.store import Record, Records, deadline_of
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -72,7 +72,7 @@ _PART_SHIFT: Final = 24
 """A dict finds its places by the lower bits of a hash; those above choose the part."""
 
 
-class DeltaStore:
+class DeltaStore(Records):
     """All keys, with what changed since the newest written cut in memory."""
 
     def __init__(self, base: Base, keys: int, cache_bytes_max: int, presence: Presence | None = None) -> None:
@@ -159,7 +159,7 @@ class DeltaStore:
 
     # ---------------------------------------------------------------- records
 
-    def get(self, key: bytes, /) -> Record | None:
+    def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None. What is not in memory is read from the base."""
         cell = self._part(key).get(key, _MISSING)
         if cell is _MISSING:
@@ -198,6 +198,8 @@ class DeltaStore:
         part = self._parts[hashed >> _PART_SHIFT & mask]
         former = part.get(key, _MISSING)
         if former is not None and former.epoch == self._epoch:
+            if isinstance(value, Page):  # a transaction's copy of a page that the next cut writes anyway
+                self.changed_bytes -= min(value.size, len(former.value))
             former.value, former.index, former.position = value, index, position
             former.deadline_ms = deadline_ms
             return

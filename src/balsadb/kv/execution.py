@@ -104,6 +104,12 @@ for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
     _arity = COMMANDS[_name].arity
     _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
 # For scripts: clients can't queue these.
+_SCRIPTED: Final = {
+    name: runner
+    for name, runner in INSIDE.items()
+    if b"noscript" not in _flags(name) and COMMANDS[name.upper()].level != UNSHARED
+}
+"""What a script that may write runs without a further look at the table."""
 
 LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
@@ -328,6 +334,10 @@ def _run_transaction_once(
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: Refusal) -> Reply:
     """Run one command of a transaction or of a ONCE, or refuse what must not stand there."""
+    if space.scripting == scripting.WRITES and space.asker is None and not space.observed.tracking:
+        runner = _SCRIPTED.get(argv[0])
+        if runner is not None and runner[1] <= len(argv) <= runner[2] and space.level >= TYPES:
+            return _call(runner[0], space, argv)
     runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
     if space.level < TYPES:
         # Older members look at what is in a ONCE only here, so what they don't know may be in the log.
@@ -355,7 +365,7 @@ def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> Refusal | None:
         return WRONG_ARITY_IN_SCRIPT
     if b"noscript" in command.flags and not command.waits:
         return NOT_IN_SCRIPT
-    if space.scripting == 1 and command.kind is Kind.WRITE:
+    if space.scripting == scripting.READS and command.kind is Kind.WRITE:
         return READ_ONLY_SCRIPT
     if space.observed.tracking and command.kind is Kind.READ:
         places = key_places(command.specs, argv)

@@ -45,7 +45,6 @@ class Keyspace:
         "_overdue",
         "_plain",
         "_prefix",
-        "_put",
         "ahead_ms",
         "asker",
         "classes",
@@ -97,9 +96,8 @@ class Keyspace:
     ) -> None:
         self.records = records
         """Where the keys are; commands go through the methods here."""
-        self._put = records.put
         self._direct = records if isinstance(records, DeltaStore) else None
-        """The same where no transaction is between: then compiled code need not ask what it has."""
+        """The same where no transaction is between."""
         self.observed = observed or Observed()
         self.scripts = Scripts() if scripts is None else scripts
         self.libraries = Libraries() if libraries is None else libraries
@@ -215,7 +213,7 @@ class Keyspace:
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, whatever it holds, or None."""
         name = key if not self._prefix and key < FIRST_OTHER else self.name(key)
-        record = self.records.get(name) if self._direct is None else self._direct.get(name)
+        record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             return None
         return record
@@ -229,8 +227,8 @@ class Keyspace:
 
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a string, or None. Raises Refused when the key holds something else."""
-        if self._direct is not None and not self._overdue and not self._prefix and key < FIRST_OTHER:
-            value = self._direct.value(key)
+        if not self._overdue and not self._prefix and key < FIRST_OTHER:
+            value = self.records.value(key)
         else:
             record = self.get(key)
             value = None if record is None else record[0]
@@ -293,7 +291,7 @@ class Keyspace:
             else:
                 self._release(former, record[0])
         self.observed.note(name, self.position)
-        self._put(name, record)
+        self.records.put(name, record)
 
     def _release(self, record: Record, successor: Value | None = None) -> None:
         """Drop the pages of a collection that is not there any more, in constant time.
@@ -400,8 +398,8 @@ class Keyspace:
     def collection(self, key: bytes, kind: int) -> Collection | None:
         """Return the collection of a key to be read, or None. Raises Refused when the key holds something
         else."""
-        if self._direct is not None and not self._overdue:
-            value = self._direct.value(self.name(key))
+        if not self._overdue:
+            value = self.records.value(self.name(key))
         else:
             record = self.get(key)
             value = None if record is None else record[0]
@@ -465,20 +463,15 @@ class Keyspace:
 
     def page(self, name: bytes) -> Value | None:
         """Return a page of a collection's tree to be read, or None."""
-        if self._direct is not None:
-            return self._direct.value(name)
-        record = self.records.get(name)
-        return None if record is None else record[0]
+        return self.records.value(name)
 
     def own_page(self, name: bytes) -> Page:
         """Return a page of a collection's tree to be changed."""
-        if self._direct is not None:
-            return self._direct.own(name, self.index, self.position)
         return self.records.own(name, self.index, self.position)
 
     def write_page(self, name: bytes, page: Page) -> None:
         """Set a page of a collection's tree."""
-        self._put(name, (page, self.index, self.position))
+        self.records.put(name, (page, self.index, self.position))
 
     def bear(self) -> int:
         """Return a number for a collection that gets its first page."""

@@ -129,6 +129,7 @@ class Observed:
         """Take what a transaction has collected that was committed."""
         for name, (first, last) in inner.changes.items():
             self.changes[name] = self.changes.get(name, (first, last))[0], last
-        self.reads += inner.reads
         self.uprooted |= inner.uprooted
-        self.messages += inner.messages
+        if inner.reads or inner.messages:
+            self.reads += inner.reads
+            self.messages += inner.messages

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Protocol, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from balsadb.errors import InvariantError
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, Value
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
 
 Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
 """A key's value with its revision: log index and position in the entry's batch of its last change.
@@ -23,38 +26,54 @@ def deadline_of(record: Record) -> int:
     return record[3] if len(record) == 4 else 0
 
 
-class Records(Protocol):
-    """What commands need: records by their names (`kv.names`), which are keys or begin with FF."""
+class Records:
+    """What commands need: records by their names (`kv.names`), which are keys or begin with FF.
 
-    def get(self, key: bytes, /) -> Record | None:
+    A base class and no protocol, so that compiled code does not look its methods up by name.
+    """
+
+    def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None."""
+        raise NotImplementedError
 
-    def put(self, key: bytes, record: Record, /) -> None:
+    def value(self, key: bytes) -> Value | None:
+        """Return the value of a key, or None."""
+        raise NotImplementedError
+
+    def put(self, key: bytes, record: Record) -> None:
         """Set the record of a key."""
+        raise NotImplementedError
 
     def remove(self, key: bytes) -> None:
         """Take a key away that is present."""
+        raise NotImplementedError
 
-    def own(self, name: bytes, index: int, position: int) -> Page:
+    def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return the page of a record that is there, to be changed in place by the command at a position."""
+        raise NotImplementedError
 
     def drop(self, ranges: list[Range], count: int) -> None:
         """Take away all `count` records in ranges of names that are no longer used."""
+        raise NotImplementedError
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return up to `count` names from `start` on, each with its deadline or 0, and where to go on."""
+        raise NotImplementedError
 
-    def hint(self, hint: bytes, present: bool, /) -> None:
+    def hint(self, hint: bytes, present: bool) -> None:
         """Set or drop a hint at when a key is due."""
+        raise NotImplementedError
 
     def clear(self) -> None:
         """Take all keys away."""
+        raise NotImplementedError
 
     def __len__(self) -> int:
         """Return the number of keys."""
+        raise NotImplementedError
 
 
-class OverlayStore:
+class OverlayStore(Records):
     """The changes of one transaction in front of a store, to be merged into it or dropped as a whole."""
 
     def __init__(self, base: Records) -> None:
@@ -76,9 +95,17 @@ class OverlayStore:
             return self._changes[key]
         return None if self._cleared else self._base.get(key)
 
+    def value(self, key: bytes) -> Value | None:
+        """Return the value of a key, or None."""
+        if key in self._changes:
+            record = self._changes[key]
+            return None if record is None else record[0]
+        return None if self._cleared else self._base.value(key)
+
     def put(self, key: bytes, record: Record) -> None:
         """Set the record of a key."""
-        self._grown += self.get(key) is None
+        if self.value(key) is None:
+            self._grown += 1
         self._changes[key] = record
 
     def remove(self, key: bytes) -> None:
@@ -86,7 +113,7 @@ class OverlayStore:
         self._grown -= 1
         self._changes[key] = None
 
-    def own(self, name: bytes, index: int, position: int) -> Page:
+    def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return the page of a record that is there, to be changed in place."""
         record = self.get(name)
         page = None if record is None else record[0]
@@ -139,7 +166,7 @@ class OverlayStore:
         for key, record in self._changes.items():
             if record is not None:
                 base.put(key, record)
-            elif base.get(key) is not None:
+            elif base.value(key) is not None:
                 base.remove(key)
         for ranges, count in self._dropped:
             base.drop(ranges, count)

@@ -83,6 +83,8 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
 
 def _conditions(words: list[bytes]) -> set[bytes] | Refusal:
     chosen: set[bytes] = set()
+    if not words:
+        return chosen
     for word in words:
         option = word[:3].upper()
         if option not in (b"NX", b"XX", b"GT", b"LT"):
@@ -96,6 +98,8 @@ def _conditions(words: list[bytes]) -> set[bytes] | Refusal:
 
 def suits(conditions: set[bytes], former: int, deadline: int) -> bool:
     """Tell whether a deadline may replace the former one; 0 is none, which counts as later than any."""
+    if not conditions:
+        return True
     if b"NX" in conditions and former:
         return False
     if b"XX" in conditions and not former:

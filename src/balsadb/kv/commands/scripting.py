@@ -46,7 +46,8 @@ NOT_BUSY: Final = Refusal(b"NOTBUSY No scripts in execution right now.")
 _NO_DEBUGGER: Final = Refusal(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
 
 
-_READS, _WRITES = 1, 2
+READS: Final = 1
+WRITES: Final = 2
 """Values of `Keyspace.scripting`."""
 
 
@@ -89,10 +90,12 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
     reads_only = reads_only or (program.flags is not None and b"no-writes" in program.flags)
     changes = OverlayStore(space.records)
     inner = space.within(changes)
-    inner.position, inner.scripting = space.position, _READS if reads_only else _WRITES
+    inner.position, inner.scripting = space.position, READS if reads_only else WRITES
 
     def call(words: list[bytes]) -> Reply:
         reply = space.inside(inner, words, NOT_IN_SCRIPT)
+        if reply is None or isinstance(reply, (bytes, int)) or reply is OK:
+            return reply
         if reply is OVER_BUDGET:
             raise _Exhausted
         if isinstance(reply, Blocked):
@@ -114,7 +117,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
             arguments,
             FORMS,
             seed=lambda: space.chance().draw(),
-            may=partial(space.users.may, space.asker),
+            may=lambda words: space.users.may(space.asker, words),
             looked=looked,
             steps=steps,
         )

@@ -8,7 +8,8 @@ docs/architecture/scripts.md.
 
 from balsadb.kv.lua.execution import ScriptError
 from balsadb.kv.lua.failure import LuaSyntaxError
-from balsadb.kv.lua.functions import Kept, Library
+from balsadb.kv.lua.functions import Library
+from balsadb.kv.lua.records import Kept
 from balsadb.kv.lua.replies import Forms
 from balsadb.kv.lua.script import Script
 

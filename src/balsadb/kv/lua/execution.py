@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -32,7 +31,7 @@ _MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, Valu
 each start again. As nothing stays of a script that fails, they can go on."""
 
 
-class Program(ABC):
+class Program:
     """What was read, and can run any number of times: a script, or a function of a library."""
 
     flags: frozenset[bytes] | None = None
@@ -68,9 +67,9 @@ class Program(ABC):
             if self.steps > self.longest:
                 self.longest = self.steps
 
-    @abstractmethod
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
         """Return the reply of one run. Raises ScriptError."""
+        raise NotImplementedError
 
 
 def execute(run: Run, function: Function, name: bytes, *arguments: Value) -> Any:

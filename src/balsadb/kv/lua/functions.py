@@ -7,7 +7,7 @@ variables around it is gone after the call, on every node. Redis keeps it in the
 from __future__ import annotations
 
 import re
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from balsadb.kv.lua.environment import FUNCTION, LOADING
 from balsadb.kv.lua.execution import Program, error_text, execute, give_globals
@@ -15,6 +15,7 @@ from balsadb.kv.lua.failure import LimitExceeded, LuaError, LuaSyntaxError
 from balsadb.kv.lua.library.registration import FLAGS, NAME, NAME_ERROR, Registered
 from balsadb.kv.lua.limits import STEPS_MAX
 from balsadb.kv.lua.loader import Chunk
+from balsadb.kv.lua.records import Described, Kept
 from balsadb.kv.lua.replies import Forms
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.script import shebang
@@ -22,22 +23,6 @@ from balsadb.kv.lua.values import Value, array
 
 _TIMEOUT: Final = b"ERR FUNCTION LOAD timeout: the library took more than %d steps to load" % STEPS_MAX
 _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
-
-
-class Described(NamedTuple):
-    """What FUNCTION LIST says of a function."""
-
-    name: bytes
-    description: bytes | None = None
-    flags: tuple[bytes, ...] = ()
-
-
-class Kept(NamedTuple):
-    """All that has to be kept of a library: it is read again when one of its functions is called."""
-
-    name: bytes
-    source: bytes
-    functions: tuple[Described, ...]
 
 
 class Library:

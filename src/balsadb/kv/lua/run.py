@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.kv.lua.failure import LimitExceeded, runtime_error
@@ -27,32 +26,10 @@ _FRAMES_A_CALL: Final = 12
 class Run:
     """The first argument of every function."""
 
-    depth = 0
-    """Calls inside one another."""
-    depth_seen = _DEPTH_AT_HAND
-    """Depth up to which Python has room."""
-    answered = 0
-    """Bytes of the strings in the reply."""
-    resp3 = False
-    """Whether the script has asked for replies as RESP3 has them."""
-    recursion_limit = 0
-    """What Python's was, if the run had to change it."""
-    random: int | None = None
-    """State of the random numbers, once there was one."""
-    coroutine: Coroutine | None = None
-    """What runs now, if that is one."""
-    log: Callable[[int, bytes], None] | None = None
-    """Takes what the script writes into the log."""
-    may: Callable[[list[bytes]], bool | None] | None = None
-    """Tells whether the user may run a command, or None if there is no such command."""
-    looked: Callable[[], int] | None = None
-    """Returns how many items commands have looked at since it was asked last."""
     load: Callable[[Run, bytes, bytes], Function]
     """Reads a text that the script has made."""
     suspend: Function
     """`coroutine.yield`, for scripts that may have coroutines."""
-    registered: dict[bytes, Registered] | None = None
-    """Functions of the library that loads, if one does."""
     keys: Table | list[bytes | None]
     """What a script calls KEYS,"""
     arguments: Table | list[bytes | None]
@@ -72,6 +49,35 @@ class Run:
         self.call = call
         self.forms = forms
         self.seed = seed
+        self.depth = 0
+        """Calls inside one another."""
+        self.depth_seen = _DEPTH_AT_HAND
+        """Depth up to which Python has room."""
+        self.answered = 0
+        """Bytes of the strings in the reply."""
+        self.resp3 = False
+        """Whether the script has asked for replies as RESP3 has them."""
+        self.recursion_limit = 0
+        """What Python's was, if the run had to change it."""
+        self.random: int | None = None
+        """State of the random numbers, once there was one."""
+        self.coroutine: Coroutine | None = None
+        """What runs now, if that is one."""
+        self.log: Callable[[int, bytes], None] | None = None
+        """Takes what the script writes into the log."""
+        self.may: Callable[[list[bytes]], bool | None] | None = None
+        """Tells whether the user may run a command, or None if there is no such command."""
+        self.looked: Callable[[], int] | None = None
+        """Returns how many items commands have looked at since it was asked last."""
+        self.registered: dict[bytes, Registered] | None = None
+        """Functions of the library that loads, if one does."""
+        self.names: dict[Value, int] = {}
+        """The numbers that stand for addresses in texts."""
+        self.patterns: set[bytes] = set()
+        """The patterns that the script has paid for."""
+        self.walks: dict[Table, Walk] = {}
+        """The tables that `next` goes through."""
+        self._json: Settings | None = None
 
     def spend(self, steps: int) -> None:
         """Count steps that a library function takes."""
@@ -116,24 +122,11 @@ class Run:
         """Give back what the run has changed of Python."""
         sys.setrecursionlimit(self.recursion_limit)
 
-    @cached_property
-    def names(self) -> dict[Value, int]:
-        """Return the numbers that stand for addresses in texts."""
-        return {}
-
-    @cached_property
-    def patterns(self) -> set[bytes]:
-        """Return the patterns that the script has paid for."""
-        return set()
-
-    @cached_property
-    def walks(self) -> dict[Table, Walk]:
-        """Return the tables that `next` goes through."""
-        return {}
-
-    @cached_property
+    @property
     def json(self) -> Settings:
-        """Return what the script has set for `cjson`."""
-        from balsadb.kv.lua.library.json import Settings
+        """What the script has set for `cjson`."""
+        if self._json is None:
+            from balsadb.kv.lua.library.json import Settings
 
-        return Settings()
+            self._json = Settings()
+        return self._json

@@ -39,7 +39,10 @@ class Script(Program):
 
 def _padded(words: list[bytes], size: int) -> list[bytes | None]:
     """Return the client's words for a script that takes single ones. Behind the last there is nil."""
-    return [*words, *[None] * (size - len(words))]
+    padded: list[bytes | None] = [*words]
+    while len(padded) < size:
+        padded.append(None)
+    return padded
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from hashlib import sha1
-from typing import Any, Final
+from typing import Final
 
+from balsadb.kv.lua import commands
 from balsadb.kv.lua.failure import LuaError
-from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX
-from balsadb.kv.lua.replies import error_table, from_reply, shortest
+from balsadb.kv.lua.replies import error_table
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import (
-    COUNTED_TEXTS,
     FALSE,
     TRUE,
     Table,
@@ -22,58 +21,14 @@ from balsadb.kv.lua.values import (
 
 VERSION: Final = 7, 4, 1
 """As HELLO and INFO say."""
-_CALL_STEPS: Final = 40
-"""What a command costs at least."""
-_WHOLE: Final = 2.0**62
-"""Whole numbers up to here become commands' words without an exponent."""
-
-
-def _words(values: tuple[Value, ...]) -> list[bytes]:
-    """Return the words of a command."""
-    if not values:
-        raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
-    words = [*values]
-    for place, value in enumerate(values):
-        if type(value) is not bytes:
-            if type(value) is not float:
-                problem = b"ERR Lua redis lib command arguments must be strings or integers"
-                raise LuaError(error_table(problem))
-            text = COUNTED_TEXTS.get(value)
-            if text is None:
-                whole = value.is_integer() and -_WHOLE <= value <= _WHOLE
-                text = b"%d" % value if whole else shortest(value)
-            words[place] = text
-    return words
-
-
-def _ask(run: Run, words: list[bytes]) -> Any:
-    """Return the reply of a command, which costs as much as it looks at."""
-    reply = run.call(words)
-    if run.looked is not None:
-        run.spend(ITEM_STEPS * run.looked())
-    return reply
 
 
 def call(run: Run, *values: Value) -> Value:
-    run.steps -= _CALL_STEPS
-    reply = _ask(run, _words(values))
-    if type(reply) is bytes and len(reply) <= SHORT_BYTES_MAX:
-        return reply
-    if type(reply) is int:
-        return float(reply)
-    found = from_reply(run, reply)
-    if type(reply) is run.forms.error:
-        raise LuaError(found)
-    return found
+    return commands.call(run, values)
 
 
 def pcall(run: Run, *values: Value) -> Value:
-    run.spend(_CALL_STEPS)
-    try:
-        words = _words(values)
-    except LuaError as error:
-        return error.value
-    return from_reply(run, _ask(run, words))
+    return commands.pcall(run, values)
 
 
 def error_reply(run: Run, *values: Value) -> Value:
@@ -136,7 +91,7 @@ def set_repl(run: Run, *values: Value) -> Value:
 
 
 def acl_check_cmd(run: Run, *values: Value) -> Value:
-    allowed = run.may is None or run.may(_words(values))
+    allowed = run.may is None or run.may(commands.words_of(values))
     if allowed is None:
         raise LuaError(error_table(b"ERR Invalid command passed to redis.acl_check_cmd()"))
     return TRUE if allowed else FALSE

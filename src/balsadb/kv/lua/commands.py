@@ -1,0 +1,64 @@
+"""Commands that a script gives: their words, their cost in steps, and their replies as values of Lua."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from balsadb.kv.lua.failure import LuaError
+from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX
+from balsadb.kv.lua.replies import error_table, from_reply, shortest
+from balsadb.kv.lua.run import Run
+from balsadb.kv.lua.values import COUNTED_TEXTS, Value
+
+_CALL_STEPS: Final = 40
+"""What a command costs at least."""
+_WHOLE: Final = 2.0**62
+"""Whole numbers up to here become commands' words without an exponent."""
+
+
+def words_of(values: tuple[Value, ...]) -> list[bytes]:
+    """Return the words of a command."""
+    if not values:
+        raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
+    return [value if isinstance(value, bytes) else _word_of_number(value) for value in values]
+
+
+def _word_of_number(value: Value) -> bytes:
+    if not isinstance(value, float):
+        raise LuaError(error_table(b"ERR Lua redis lib command arguments must be strings or integers"))
+    text = COUNTED_TEXTS.get(value)
+    if text is not None:
+        return text
+    return b"%d" % int(value) if -_WHOLE <= value <= _WHOLE and value.is_integer() else shortest(value)
+
+
+def _ask(run: Run, words: list[bytes]) -> Any:
+    """Return the reply of a command, which costs as much as it looks at."""
+    reply = run.call(words)
+    if run.looked is not None:
+        run.spend(ITEM_STEPS * run.looked())
+    return reply
+
+
+def call(run: Run, values: tuple[Value, ...]) -> Value:
+    """Do `redis.call`, which raises the error of a command."""
+    run.steps -= _CALL_STEPS
+    reply = _ask(run, words_of(values))
+    if isinstance(reply, bytes) and len(reply) <= SHORT_BYTES_MAX:
+        return reply
+    if type(reply) is int:
+        return float(reply)
+    found = from_reply(run, reply)
+    if type(reply) is run.forms.error:
+        raise LuaError(found)
+    return found
+
+
+def pcall(run: Run, values: tuple[Value, ...]) -> Value:
+    """Do `redis.pcall`, which returns it."""
+    run.spend(_CALL_STEPS)
+    try:
+        words = words_of(values)
+    except LuaError as error:
+        return error.value
+    return from_reply(run, _ask(run, words))
