@@ -174,7 +174,7 @@ def test_what_a_broken_connection_leaves_open_is_an_error_and_the_client_comes_b
 
 
 def test_what_is_never_answered_is_an_error_and_the_measurement_ends(run, server, monkeypatch):
-    monkeypatch.setattr("balsadb.cli.loops.DRAIN_SECONDS", 0.2)
+    monkeypatch.setattr("balsadb.cli.bench.loops.DRAIN_SECONDS", 0.2)
     server.acts = (serve, *[keep_silent] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set", "--json")
     (facts,) = json.loads(out)["runs"][0]["commands"]

@@ -7,8 +7,10 @@
     observe.py   status and digest: one question to every server
     backup.py    backup and restore: the state of a node becomes a file, and a file a node
     inspect.py   what a data directory holds
-    bench.py     a load generator; its clients are in loops.py, what they send in load.py
-    serve.py     flags, variables and file become a configuration, which a server runs
+    member/      member and transfer: changes of the members and of the leader
+    recover/     one node of a cluster without a majority goes on alone
+    bench/       a load generator; its clients are in loops.py, what they send in load.py
+    serve/       flags, variables and file become a configuration, which a server runs
     demo.py      a cluster of real processes, and its leader
     sim.py       simulated clusters by seed
     failing.py   how a command fails: a sentence and a status

@@ -11,10 +11,13 @@ from typing import Annotated
 
 import typer
 
-from balsadb.cli import benching, membership, recovery, serving
+from balsadb.cli.bench.command import bench
 from balsadb.cli.contact import Contact, with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
 from balsadb.cli.flags import Json, Seconds
+from balsadb.cli.member import command as member
+from balsadb.cli.recover.command import recover
+from balsadb.cli.serve.command import serve
 from balsadb.cli.streams import open_standard_streams
 from balsadb.version import __version__, is_compiled
 
@@ -27,7 +30,7 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
 )
 
-app.add_typer(membership.app, name="member")
+app.add_typer(member.app, name="member")
 Key = Annotated[str, typer.Argument(metavar="KEY", show_default=False)]
 Value = Annotated[str, typer.Argument(metavar="VALUE", show_default=False)]
 
@@ -96,7 +99,7 @@ def demo(
     run(nodes, directory, base_port)
 
 
-app.command()(serving.serve)
+app.command()(serve)
 
 
 @app.command(context_settings={"allow_interspersed_args": False})
@@ -254,7 +257,7 @@ def digest(contact: Contact, timeout: Seconds = 10.0, as_json: Json = False) -> 
         raise typer.Exit(FAILED)
 
 
-app.command()(membership.transfer)
+app.command()(member.transfer)
 
 
 @app.command()
@@ -418,8 +421,8 @@ def export(
     run(file, contact, timeout)
 
 
-app.command()(recovery.recover)
-app.command()(benching.bench)
+app.command()(recover)
+app.command()(bench)
 
 
 @app.command()

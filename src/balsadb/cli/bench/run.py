@@ -1,7 +1,7 @@
 """bench: load a cluster, and say how fast it was and what went wrong.
 
-Only keys below a prefix of this very run are touched, and they are removed at the end. See `cli.loops` for
-the clients and `cli.load` for what they send.
+Only keys below a prefix of this very run are touched, and they are removed at the end. See `loops.py` for
+the clients and `load.py` for what they send.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from balsadb.address import format_address, format_addresses
+from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
+from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
 from balsadb.cli.contact import Contact
 from balsadb.cli.failing import FAILED, INTERRUPTED
 from balsadb.cli.histogram import Histogram
-from balsadb.cli.load import OPERATIONS, Commands, ReplyCounter, Tally
-from balsadb.cli.loops import CONNECT_SECONDS, Load, check_login
 from balsadb.cli.output import print_json, say
 from balsadb.cli.survey import ask_all, explain
 from balsadb.client.call import Address

@@ -1,20 +1,14 @@
-"""serve: settings from everywhere become one configuration, and a server runs with it.
-
-`python -m balsadb.cli.serve --config FILE.toml` is `balsadb serve --config FILE.toml` without the parts that
-read other flags and variables, which take a third of a server's start. Local clusters start many.
-"""
+"""serve: settings from everywhere become one configuration, and a server runs with it."""
 
 from __future__ import annotations
 
 import os
 import signal
-import sys
 import threading
 import time
 from collections.abc import Mapping
 
-from balsadb.cli.failing import WRONG_USAGE, sentences
-from balsadb.cli.streams import open_standard_streams
+from balsadb.cli.failing import WRONG_USAGE
 from balsadb.errors import BalsaError, UsageError
 from balsadb.testing import EXIT_WITH_STDIN
 
@@ -57,10 +51,3 @@ def _leave_with_parent() -> None:
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(DRAIN_SECONDS)
     os._exit(1)
-
-
-if __name__ == "__main__":
-    open_standard_streams()
-    with sentences():
-        _, _, file = sys.argv  # --config FILE.toml
-        serve({}, file)

@@ -1,4 +1,4 @@
-"""The command `balsadb serve` and its flags. `cli.serve` does the work."""
+"""The command `balsadb serve` and its flags. `run.py` does the work."""
 
 from __future__ import annotations
 
@@ -252,7 +252,7 @@ def serve(
 
     A node that other machines can reach must be told how it knows them: see docs/security.md.
     """
-    from balsadb.cli.serve import serve as run
+    from balsadb.cli.serve.run import serve as run
 
     settings = {
         "id": id,

@@ -1,4 +1,4 @@
-"""The command `balsadb bench` and its flags. `cli.bench` does the work."""
+"""The command `balsadb bench` and its flags. `run.py` does the work."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def bench(
     balsadb bench --operation incr --operation mixed --pipeline 16
     balsadb bench --operation set --rate 5000 --json
     """
-    from balsadb.cli import bench as commands
+    from balsadb.cli.bench import run as commands
 
     if leader and spread:
         raise UsageError("--leader and --spread exclude each other")

@@ -1,4 +1,4 @@
-"""The command `balsadb recover` and its flags. `cli.recover` does the work.
+"""The command `balsadb recover` and its flags. `run.py` does the work.
 
 Two of its flags can't be given by a variable: what lets a recovery happen must be typed for this one.
 """
@@ -41,7 +41,7 @@ def recover(
     balsadb recover /var/lib/balsadb /mnt/rescued-disk-of-node-3
     balsadb recover /var/lib/balsadb --confirm node-1-entry-1207-term-7-of-5f3a91bc
     """
-    from balsadb.cli import recover as commands
+    from balsadb.cli.recover import run as commands
 
     if directories:
         possible = commands.from_directories(directories, confirm, force, as_json)

@@ -1,4 +1,4 @@
-"""The commands `balsadb member ...` and `balsadb transfer` and their flags. `cli.members` does the work."""
+"""The commands `balsadb member ...` and `balsadb transfer` and their flags. `run.py` does the work."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def list_(contact: Contact, timeout: Seconds = 5.0, as_json: Json = False) -> No
     \b
     balsadb member list
     """
-    from balsadb.cli import members
+    from balsadb.cli.member import run
 
-    members.show(contact, timeout, as_json)
+    run.show(contact, timeout, as_json)
 
 
 @app.command()
@@ -39,9 +39,9 @@ def add(nodes: NewNodes, contact: Contact, timeout: Seconds = 120.0, as_json: Js
     \b
     balsadb member add 4=db4:8001,db4:7001
     """
-    from balsadb.cli import members
+    from balsadb.cli.member import run
 
-    members.add(contact, timeout, as_json, nodes)
+    run.add(contact, timeout, as_json, nodes)
 
 
 @app.command()
@@ -59,9 +59,9 @@ def remove(
     \b
     balsadb member remove 3
     """
-    from balsadb.cli import members
+    from balsadb.cli.member import run
 
-    members.remove(contact, timeout, as_json, nodes)
+    run.remove(contact, timeout, as_json, nodes)
 
 
 @app.command()
@@ -81,9 +81,9 @@ def replace(
     \b
     balsadb member replace 3 4=db4:8001,db4:7001
     """
-    from balsadb.cli import members
+    from balsadb.cli.member import run
 
-    members.replace(contact, timeout, as_json, old, new)
+    run.replace(contact, timeout, as_json, old, new)
 
 
 @with_contact
@@ -99,6 +99,6 @@ def transfer(
     balsadb transfer
     balsadb transfer 2
     """
-    from balsadb.cli import members
+    from balsadb.cli.member import run
 
-    members.transfer(contact, timeout, as_json, node)
+    run.transfer(contact, timeout, as_json, node)

@@ -17,7 +17,7 @@ from time import perf_counter_ns
 from typing import cast
 
 from balsadb.address import format_address, format_addresses
-from balsadb.cli.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
+from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
 from balsadb.client.call import Address
 from balsadb.client.servers import describe_failure
 from balsadb.client.tls import client_context

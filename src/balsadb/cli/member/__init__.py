@@ -1,0 +1,1 @@
+"""`balsadb member` and `balsadb transfer`: `command.py` declares flags and help, `run.py` does the work."""

@@ -1,0 +1,1 @@
+"""`balsadb serve`: `command.py` declares flags and help, and imports `run.py` when it runs."""
