@@ -44,7 +44,7 @@ HOT = (
     "client/server_selector.py",
     "client/session.py",
     "client/verdicts.py",
-    "client/words.py",
+    "client/encoding.py",
     "messagepack.py",
     "pieces.py",
     "wire/frame.py",

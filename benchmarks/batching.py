@@ -23,7 +23,7 @@ from balsadb.kv.memory import MemoryBase
 from balsadb.raft.messages import Message
 from balsadb.raft.node import Node, Options, Recovered, Role
 from balsadb.raft.types import Configuration, Member, NodeId
-from balsadb.replica import Effects, Lane, Replica, ReplicaOptions, Request, RequestKind
+from balsadb.replica import ConnectionOrder, Effects, Replica, ReplicaOptions, Request, RequestKind
 
 NODES = (1, 2, 3)
 WALL_MS = 1_700_000_000_000
@@ -103,10 +103,10 @@ class Model:
             self.now_ms, _, what = heapq.heappop(self._events)
             what()
 
-    def send(self, node: NodeId, lane: Lane) -> None:
+    def send(self, node: NodeId, order: ConnectionOrder) -> None:
         """Let a client send its next command."""
         key = b"key:%d" % self._random.randrange(1_000)
-        request = Request(lane, RequestKind.WRITE, [[b"SET", key, b"value"]], [], 1, 10)
+        request = Request(order, RequestKind.WRITE, [[b"SET", key, b"value"]], [], 1, 10)
         request.context = self.now_ms
         self.servers[node].replica.submit(request, int(self.now_ms))
         self._wake(node)
@@ -150,7 +150,7 @@ class Model:
         for request in effects.finished:
             self.waits[node].append(self.now_ms + took_ms - request.context)
             pause_ms = self.load.pause_ms * self._random.expovariate(1.0) + 0.08
-            self.after(took_ms + pause_ms, partial(self.send, node, request.lane))
+            self.after(took_ms + pause_ms, partial(self.send, node, request.order))
         if effects.again:
             self._wake(node)
         elif effects.soon and not server.called:
@@ -183,7 +183,7 @@ def measure(load: Load) -> str:
     places = sorted(NODES, key=lambda node: node != leader)
     for node, clients in zip(places, load.clients, strict=True):
         for _ in range(clients):
-            model.after(random.Random(node).random(), partial(model.send, node, Lane()))
+            model.after(random.Random(node).random(), partial(model.send, node, ConnectionOrder()))
     model.run(UNTIL_LED_MS + WARM_UP_MS)
     for waits in model.waits.values():
         waits.clear()

@@ -5,7 +5,7 @@ from model_network import World
 
 from balsadb.client import operations
 from balsadb.client.call import Kind
-from balsadb.client.words import command, transaction
+from balsadb.client.encoding import command, transaction
 from balsadb.errors import ClientError, CommandError, NotApplied, OutcomeUnknown, SessionExpired
 
 SEEDS = 400

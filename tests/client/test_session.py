@@ -6,9 +6,9 @@ from test_core import Play
 
 from balsadb.client import operations
 from balsadb.client.call import Kind
+from balsadb.client.encoding import bulk, command
 from balsadb.client.server_selector import MEMBERS_MAX, ServerSelector, read_members
 from balsadb.client.session import RENEWALS, Session
-from balsadb.client.words import bulk, command
 from balsadb.errors import (
     AuthenticationError,
     CommandError,
@@ -290,7 +290,7 @@ TRANSACTION_SENT = ["MULTI", "APPEND k v", "GET k", "ONCE id 1 1 EXEC"]
 
 
 def transaction(play):
-    from balsadb.client.words import transaction as make
+    from balsadb.client.encoding import transaction as make
 
     call = play.opened(make([WRITE, READ]))
     assert play.sends() == TRANSACTION_SENT

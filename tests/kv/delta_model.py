@@ -163,7 +163,7 @@ class DeltaModel(RuleBasedStateMachine):
     @precondition(lambda self: self.ahead is not None)
     @rule()
     def take_what_was_read_ahead(self) -> None:
-        self.store.warm(*self.ahead)
+        self.store.prefetched(*self.ahead)
         self.ahead = None
 
     @rule(key=KEYS)

@@ -336,7 +336,7 @@ def test_a_record_that_was_read_before_a_newer_one_was_forgotten_is_not_believed
     written(store, base)
     while store.trim():
         pass
-    store.warm([b"k"], read, before)
+    store.prefetched([b"k"], read, before)
     assert store.get(b"k") == (b"new", 2, 0)
 
 
@@ -348,7 +348,7 @@ def test_what_was_read_ahead_does_not_push_out_what_is_newer_than_its_own_rest(b
     store.put(b"key", (b"new", 2, 0))
     written(store, base)
     store._cache_bytes_max = 10_000
-    store.warm(keys, read, before)
+    store.prefetched(keys, read, before)
     assert not store._cached
     assert store.get(b"key") == (b"new", 2, 0)
 
@@ -356,7 +356,7 @@ def test_what_was_read_ahead_does_not_push_out_what_is_newer_than_its_own_rest(b
 def test_what_was_read_before_the_base_knew_that_all_keys_were_taken_away_is_not_taken(base):
     store = store_over(base, key=b"old")
     store.clear()
-    store.warm([b"key"], base.get_many([b"key"]), store.forgotten)
+    store.prefetched([b"key"], base.get_many([b"key"]), store.forgotten)
     assert store.get(b"key") is None
 
 
@@ -378,6 +378,6 @@ def test_an_absence_found_long_ago_does_not_hide_that_the_key_was_removed_lately
     store.put(b"key", (b"new", 3, 0))
     store.remove(b"key")
     written(store, base)
-    store.warm([b"key"], read, before)
+    store.prefetched([b"key"], read, before)
     assert store.get(b"key") is None
     assert len(store) == 3

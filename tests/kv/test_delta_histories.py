@@ -105,7 +105,7 @@ class History:
     def read_ahead(self) -> None:
         """A worker reads keys that are not in memory, and brings them later (rule R5)."""
         if self.ahead is not None:
-            self.store.warm(*self.ahead)
+            self.store.prefetched(*self.ahead)
             self.ahead = None
         elif not self.store.complete:
             cold = [key for key in self.keys if not self.store.is_resident(key)]

@@ -115,7 +115,7 @@ def test_reading_alone_keeps_memory_within_the_bound():
     store = DeltaStore(base, len(keys), 0)
     for start in range(0, len(keys), 4 * SLICE_KEYS):
         some = keys[start : start + 4 * SLICE_KEYS]
-        store.warm(some, base.get_many(some), store.forgotten)
+        store.prefetched(some, base.get_many(some), store.forgotten)
         assert sum(map(store.is_resident, keys)) <= SLICE_KEYS
     for key in keys:
         store.get(key)

@@ -20,7 +20,7 @@ from balsadb.kv.limits import (
 )
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
-from balsadb.kv.places import cold_names
+from balsadb.kv.prefetch import cold_names
 from balsadb.kv.sessions import round_up
 from kv.conftest import Fed, plain, words
 from kv.delta_model import write

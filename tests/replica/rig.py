@@ -13,7 +13,7 @@ from balsadb.raft.types import Configuration, Entry, Member
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from kv.delta_model import write as write_cut
 
 WALL_MS = 1_700_000_000_000
@@ -23,7 +23,12 @@ STORE = b"store"
 
 def write_of(key: str, value: str = "v") -> Request:
     return Request(
-        Lane(), RequestKind.WRITE, [[b"APPEND", key.encode(), value.encode()]], [], 1, len(key) + len(value)
+        ConnectionOrder(),
+        RequestKind.WRITE,
+        [[b"APPEND", key.encode(), value.encode()]],
+        [],
+        1,
+        len(key) + len(value),
     )
 
 
@@ -59,7 +64,7 @@ class Rig:
         self.sent: list = []
         self.finished: list[Request] = []
         self.published: list[bytes] = []
-        self.warm: list[Prefetch] = []
+        self.prefetches: list[Prefetch] = []
         """Keys that the replica wants read."""
 
     def turn(self) -> None:
@@ -72,7 +77,7 @@ class Rig:
             self.finished += effects.finished
             self.published += [message.content for message in effects.published]
             if effects.prefetch is not None:
-                self.warm.append(effects.prefetch)
+                self.prefetches.append(effects.prefetch)
                 if self.prompt_reads:
                     self.read()
                     continue
@@ -86,9 +91,9 @@ class Rig:
 
     def read(self) -> list[bytes]:
         """Read what is wanted first from the disk; returns the keys."""
-        warm = self.warm.pop(0)
-        self.replica.prefetched(warm, warm.read())
-        return warm.keys
+        prefetch = self.prefetches.pop(0)
+        self.replica.prefetched(prefetch, prefetch.read())
+        return prefetch.keys
 
     def persist(self) -> None:
         assert self.writing is not None
@@ -125,7 +130,7 @@ class Rig:
 
     def submit_blindly(self, key: str) -> Request:
         """Set a key without a look at it."""
-        request = Request(Lane(), RequestKind.WRITE, [[b"SET", key.encode(), b"v"]], [], 1, 1)
+        request = Request(ConnectionOrder(), RequestKind.WRITE, [[b"SET", key.encode(), b"v"]], [], 1, 1)
         self.replica.submit(request)
         self.turn()
         return request

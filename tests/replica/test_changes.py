@@ -11,14 +11,14 @@ from balsadb.raft.membership import Verdict, final, joint, planned
 from balsadb.raft.messages import ChangeRequest, ChangeResponse, Heartbeat, Removed
 from balsadb.raft.types import EntryKind, Member
 from balsadb.replica.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, Wish, parse
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 NEW = Member(4, "h:8", "h:7")
 
 
 def ask(rig: Rig, text: str) -> Request:
-    request = Request(Lane(), RequestKind.CHANGE, [text.encode().split()], [], 1, len(text))
+    request = Request(ConnectionOrder(), RequestKind.CHANGE, [text.encode().split()], [], 1, len(text))
     rig.replica.submit(request, rig.now_ms)
     rig.turn()
     return request
@@ -223,7 +223,7 @@ def test_rule_p5_a_removed_node_serves_nobody_and_says_so():
     assert sent.replies[0].text.startswith(b"UNKNOWN")
     [late] = rig.submit("b")
     assert late.replies[0].text.startswith(b"CLUSTERDOWN node 2 was removed from this cluster")
-    stale = Request(Lane(), RequestKind.STALE_READ, [[b"GET", b"a"]], [], 1, 1)
+    stale = Request(ConnectionOrder(), RequestKind.STALE_READ, [[b"GET", b"a"]], [], 1, 1)
     rig.replica.submit(stale)
     assert stale.replies[0].text.startswith(b"CLUSTERDOWN node 2 was removed")
     assert rig.replica.idle

@@ -7,7 +7,7 @@ import pytest
 from balsadb.replica.batching.clients import PAUSE_MAX, ClientBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 OPTIONS = ReplicaOptions(return_ms_max=2, collect_ms_max=10, collect_commands_min=64)
 
@@ -26,12 +26,12 @@ class Clients:
     ) -> None:
         """Answer so many clients; so many of them, or all, are back before the next payload has run."""
         self.payload += 1
-        lanes = [Lane() for _ in range(clients)]
-        requests = [Request(lane, RequestKind.WRITE, [[b"PING"]], (), 1, 4) for lane in lanes]
+        orders = [ConnectionOrder() for _ in range(clients)]
+        requests = [Request(order, RequestKind.WRITE, [[b"PING"]], (), 1, 4) for order in orders]
         newest = self.payload + self.under_way
         self.batching.answered(self.payload, newest, requests, clients, waiting, took_ms, now_ms)
-        for lane in lanes if back is None else lanes[:back]:
-            self.batching.came(lane)
+        for order in orders if back is None else orders[:back]:
+            self.batching.came(order)
 
     def expected(self, waiting: int, now_ms: int) -> bool:
         """Ask whether so many commands that wait should wait for more."""
@@ -88,22 +88,22 @@ def test_clients_are_given_time_until_a_payload_has_run_that_left_after_their_an
 
 def test_a_client_that_sends_two_commands_is_back_once(clients):
     clients.answered(2, 0, now_ms=0, back=0)
-    lane = Lane()
-    lane.answered = clients.payload
-    clients.batching.came(lane)
-    clients.batching.came(lane)
+    order = ConnectionOrder()
+    order.answered = clients.payload
+    clients.batching.came(order)
+    clients.batching.came(order)
     clients.answered(2, 3, now_ms=5)
     assert not clients.expected(3, 5)
 
 
 def test_clients_with_several_commands_under_way_are_counted_once(clients):
-    lanes = [Lane() for _ in range(5)] * 4
+    orders = [ConnectionOrder() for _ in range(5)] * 4
     for payload in 1, 2:
-        requests = [Request(lane, RequestKind.WRITE, [[b"PING"]], (), 1, 4) for lane in lanes]
+        requests = [Request(order, RequestKind.WRITE, [[b"PING"]], (), 1, 4) for order in orders]
         clients.batching.answered(payload, payload, requests, len(requests), 5, 10, now_ms=payload)
         assert clients.expected(5, payload)
-        for lane in lanes:
-            clients.batching.came(lane)
+        for order in orders:
+            clients.batching.came(order)
 
 
 def test_enough_commands_for_a_payload_wait_for_nobody(clients):

@@ -14,7 +14,7 @@ from balsadb.kv.features import NEWEST
 from balsadb.kv.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.reply import Refusal
 from balsadb.raft.types import EntryKind
-from balsadb.replica import Lane, Request, RequestKind
+from balsadb.replica import ConnectionOrder, Request, RequestKind
 from kv.test_expiry import Deadlines
 from replica.rig import WALL_MS, Rig
 
@@ -116,7 +116,7 @@ class Clocked(Rig):
     def ask(self, *texts: str, kind: RequestKind = RequestKind.READ, transaction: bool = False) -> Any:
         commands = [text.encode().split() for text in texts]
         answers = 1 if transaction else len(commands)
-        request = Request(Lane(), kind, commands, (), answers, 1, transaction=transaction)
+        request = Request(ConnectionOrder(), kind, commands, (), answers, 1, transaction=transaction)
         self.replica.submit(request)
         self.turn()
         assert request.replies is not None
@@ -192,7 +192,7 @@ def test_time_that_has_passed_since_the_last_tick_counts():
     rig.submit("k")
 
     def ask(kind: RequestKind, *words: bytes) -> Any:
-        request = Request(Lane(), kind, [list(words)], (), 1, 1)
+        request = Request(ConnectionOrder(), kind, [list(words)], (), 1, 1)
         rig.replica.submit(request)
         rig.turn()
         return request.replies[0]

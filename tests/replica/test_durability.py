@@ -12,8 +12,8 @@ from replica.rig import Rig, write_of
 
 def wait(rig: Rig, words: str, after: Request | None = None) -> Request:
     """Submit a WAIT or WAITAOF on the connection of another request."""
-    lane = write_of("k").lane if after is None else after.lane
-    request = Request(lane, RequestKind.COPIES, [words.encode().split()], (), 1, 0)
+    order = write_of("k").order if after is None else after.order
+    request = Request(order, RequestKind.COPIES, [words.encode().split()], (), 1, 0)
     rig.replica.submit(request)
     rig.turn()
     return request
@@ -51,7 +51,7 @@ def test_a_lone_node_has_no_others_and_waits_for_them_as_long_as_it_is_told(lone
 
 def test_a_follower_tells_what_the_leader_has_told_it(follower):
     request = write_of("a")
-    request.lane.written = 7
+    request.order.written = 7
     both = wait(follower, "WAIT 2 0", request)
     hear(follower, (1, 9), (2, 3), (3, 6))
     assert both.replies is None

@@ -8,14 +8,14 @@ from balsadb.kv import history
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.features import NEWEST
 from balsadb.kv.reply import Refusal
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 
 def ask(rig: Rig, line: str) -> Request:
     """Submit a read on a connection of its own."""
     argv = [word.encode() for word in line.split()]
-    request = Request(Lane(), RequestKind.READ, [argv], (), 1, len(line))
+    request = Request(ConnectionOrder(), RequestKind.READ, [argv], (), 1, len(line))
     request.waits = True
     rig.replica.submit(request)
     rig.turn()
@@ -25,7 +25,7 @@ def ask(rig: Rig, line: str) -> Request:
 def do(rig: Rig, *lines: str, answers: int = 0) -> list[object]:
     """Run writes that share an entry; return their replies."""
     commands = [[word.encode() for word in line.split()] for line in lines]
-    request = Request(Lane(), RequestKind.WRITE, commands, (), answers or len(commands), 9)
+    request = Request(ConnectionOrder(), RequestKind.WRITE, commands, (), answers or len(commands), 9)
     rig.replica.submit(request)
     rig.turn()
     assert request.replies is not None

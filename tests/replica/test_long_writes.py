@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.features import NEWEST
-from balsadb.replica import Lane, Request, RequestKind
+from balsadb.replica import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 NOTE = b"redis.call('APPEND', 'log', ARGV[1]) "
@@ -22,8 +22,8 @@ def rig():
     return rig
 
 
-def ask(rig: Rig, *commands: list[bytes], lane: Lane | None = None) -> Request:
-    request = Request(lane or Lane(), RequestKind.WRITE, [*commands], [], len(commands), 1)
+def ask(rig: Rig, *commands: list[bytes], order: ConnectionOrder | None = None) -> Request:
+    request = Request(order or ConnectionOrder(), RequestKind.WRITE, [*commands], [], len(commands), 1)
     request.scripts = True
     rig.replica.submit(request, rig.now_ms)
     return request
@@ -62,10 +62,10 @@ def test_one_long_script_is_under_way_at_a_time(rig, once):
 
 
 def test_no_write_of_a_connection_overtakes_its_long_script(rig):
-    lane = Lane()
+    order = ConnectionOrder()
     ask(rig, run(LONG, b"1"))
-    ask(rig, run(LONG, b"2"), lane=lane)
-    ask(rig, append(b"x"), lane=lane)
+    ask(rig, run(LONG, b"2"), order=order)
+    ask(rig, append(b"x"), order=order)
     ask(rig, append(b"-"))
     rig.turn()
     assert log(rig) == b"-12x"

@@ -15,7 +15,7 @@ from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from kv.delta_model import write as write_cut
 from replica.rig import BOOT, STORE, WALL_MS, Rig
 
@@ -59,7 +59,9 @@ def test_a_node_that_was_removed_misses_messages_and_lets_no_command_wait():
     rig.lead()
     rig.replica.levels[1] = NEWEST
     rig.tick(5)
-    commands = [Request(Lane(), RequestKind.WRITE, [[b"BLPOP", b"q", b"0"]], (), 1, 9) for _ in range(2)]
+    commands = [
+        Request(ConnectionOrder(), RequestKind.WRITE, [[b"BLPOP", b"q", b"0"]], (), 1, 9) for _ in range(2)
+    ]
     for command in commands:
         command.waits = True
         rig.replica.submit(command)

@@ -11,7 +11,7 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.refusals import NOT_APPLIED
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 BOOT = 3
@@ -41,7 +41,7 @@ class FakeNode:
 def write(*keys: str, deadline: int = 1000, reads: list[tuple[int, list[bytes]]] | None = None) -> Request:
     commands = [[b"SET", key.encode(), b"v"] for key in keys]
     local = reads or []
-    request = Request(Lane(), RequestKind.WRITE, commands, local, len(commands) + len(local), 10)
+    request = Request(ConnectionOrder(), RequestKind.WRITE, commands, local, len(commands) + len(local), 10)
     request.deadline_ms = deadline
     return request
 
@@ -277,7 +277,7 @@ def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it
     rig.submit("a")
     rig.replica.levels[1] = NEWEST
     rig.tick(3)
-    push = Request(Lane(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
+    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
     rig.replica.submit(push)
     rig.turn()
     levels = []
@@ -294,7 +294,7 @@ def test_a_node_that_stops_answers_commands_that_wait_until_all_members_know_the
     rig.prompt = False
     rig.submit("a")
     rig.replica.levels[1] = NEWEST
-    push = Request(Lane(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
+    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
     rig.replica.submit(push)
     rig.turn()
     assert push.replies is None
@@ -305,7 +305,7 @@ def test_a_node_that_stops_answers_commands_that_wait_until_all_members_know_the
 def test_a_new_kind_of_command_is_refused_while_a_member_may_not_know_it():
     rig = Rig(1, (1,))
     rig.lead()
-    push = Request(Lane(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
+    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
     rig.replica.submit(push)
     rig.turn()
     [refusal] = push.replies

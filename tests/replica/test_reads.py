@@ -5,7 +5,7 @@ from balsadb.replica.batching.reads import LOOKS_MAX
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.reads import Reads
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 
 class Asked:
@@ -24,7 +24,7 @@ class Asked:
 
 
 def read() -> Request:
-    request = Request(Lane(), RequestKind.READ, [[b"GET", b"k"]], [], 1, 1)
+    request = Request(ConnectionOrder(), RequestKind.READ, [[b"GET", b"k"]], [], 1, 1)
     request.deadline_ms = 1_000
     return request
 

@@ -12,7 +12,7 @@ from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica import Replica
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.storage.records import SECTOR_BYTES
 
 RELEASE_BYTES = 200_000
@@ -53,7 +53,7 @@ def turn(replica: Replica) -> tuple[int, bool]:
 
 def set_key(replica: Replica, value: bytes) -> tuple[int, bool]:
     command = [b"SET", b"k", value]
-    replica.submit(Request(Lane(), RequestKind.WRITE, [command], [], 1, 100))
+    replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [command], [], 1, 100))
     return turn(replica)
 
 

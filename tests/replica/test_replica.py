@@ -16,7 +16,7 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat, ReadIndexRequest, ReadIndexResponse
 from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, EntryKind, HardState
-from balsadb.replica import Lane, Replica, ReplicaOptions, Request, RequestKind
+from balsadb.replica import ConnectionOrder, Replica, ReplicaOptions, Request, RequestKind
 from replica.rig import BOOT, Rig
 
 VOTERS = (1, 2, 3)
@@ -36,11 +36,11 @@ def answer(replica: Replica, request: Request, at_ms: int) -> object:
 
 
 def stale_read() -> Request:
-    return Request(Lane(), RequestKind.STALE_READ, [[b"GET", b"k"]], [], 1, 1)
+    return Request(ConnectionOrder(), RequestKind.STALE_READ, [[b"GET", b"k"]], [], 1, 1)
 
 
 def write(size: int) -> Request:
-    return Request(Lane(), RequestKind.WRITE, [[b"SET", b"k", bytes(size)]], [], 1, size)
+    return Request(ConnectionOrder(), RequestKind.WRITE, [[b"SET", b"k", bytes(size)]], [], 1, size)
 
 
 def test_rule_r4_a_readonly_read_is_refused_once_the_state_may_be_too_old(replica):

@@ -21,7 +21,7 @@ from balsadb.raft.messages import (
 from balsadb.raft.node import Role
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.refusals import NOT_APPLIED, UNKNOWN
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from kv.delta_model import write as write_cut
 from replica.rig import BOOT, WALL_MS, Rig
 
@@ -128,7 +128,7 @@ def test_a_read_still_sees_what_waits_in_cuts():
     rig = Rig(1, (1,), cut_keys_max=1, cuts_max=4)
     rig.lead()
     rig.submit("a", "b", "a")
-    read = Request(Lane(), RequestKind.READ, [[b"GET", b"a"]], [], 1, 1)
+    read = Request(ConnectionOrder(), RequestKind.READ, [[b"GET", b"a"]], [], 1, 1)
     rig.replica.submit(read)
     rig.turn()
     assert read.replies == [b"vv"]
@@ -140,7 +140,7 @@ def test_a_read_is_answered_as_soon_as_the_entry_is_applied_that_it_waited_for()
     rig.lead()
     rig.submit("a", "b", "c")
     assert rig.node.commit_index > rig.machine.applied_index
-    read = Request(Lane(), RequestKind.READ, [[b"GET", b"c"]], [], 1, 1)
+    read = Request(ConnectionOrder(), RequestKind.READ, [[b"GET", b"c"]], [], 1, 1)
     rig.replica.submit(read)
     rig.turn()
     assert read.replies is None
@@ -410,7 +410,7 @@ def test_a_start_from_a_state_is_not_loading_what_the_state_includes(follower):
     assert follower.replica.begin_install(state.index)
     assert follower.replica.install(base, state)
     assert not follower.replica.loading
-    read = Request(Lane(), RequestKind.STALE_READ, [[b"PING"]], [], 1, 1)
+    read = Request(ConnectionOrder(), RequestKind.STALE_READ, [[b"PING"]], [], 1, 1)
     follower.replica.submit(read)
     follower.turn()
     assert read.replies is not None

@@ -10,7 +10,7 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.features import NEWEST
 from balsadb.kv.refusals import WRONG_TYPE
 from balsadb.kv.reply import Blocked, NullArray, Refusal
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import SPARE_TIMES, Waiters
 from replica.rig import Rig
 from replica.test_snapshots import commands, state_of
@@ -19,7 +19,7 @@ from replica.test_snapshots import commands, state_of
 def begin(rig: Rig, line: str, waits: bool = True) -> Request:
     """Submit one write on a connection of its own."""
     argv = [word.encode() for word in line.split()]
-    request = Request(Lane(), RequestKind.WRITE, [argv], (), 1, sum(map(len, argv)))
+    request = Request(ConnectionOrder(), RequestKind.WRITE, [argv], (), 1, sum(map(len, argv)))
     request.waits = waits
     rig.replica.submit(request)
     rig.turn()
@@ -60,7 +60,9 @@ def test_the_first_to_come_is_served_first_and_an_element_goes_to_one(rig):
 
 def test_a_pop_that_comes_too_late_keeps_its_place(rig):
     first, second = begin(rig, "BLPOP q 0"), begin(rig, "BLPOP q 0")
-    request = Request(Lane(), RequestKind.WRITE, [[b"RPUSH", b"q", b"a"], [b"LPOP", b"q"]], (), 2, 9)
+    request = Request(
+        ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"a"], [b"LPOP", b"q"]], (), 2, 9
+    )
     rig.replica.submit(request)
     rig.turn()
     assert (first.replies, second.replies) == (None, None)
@@ -92,11 +94,11 @@ def test_a_wait_ends_with_its_time(rig):
 
 def test_who_was_served_or_left_long_before_its_time_takes_no_memory():
     waiters = Waiters()
-    stays = Request(Lane(), RequestKind.WRITE, [], (), 1, 0)
+    stays = Request(ConnectionOrder(), RequestKind.WRITE, [], (), 1, 0)
     awaited = awaited_by([b"BLPOP", b"q", b"3600"], 0)
     waiters.park(stays, awaited, [b"q"], Blocked(3_600_000, NullArray(), (0, 0)), 0)
     for _ in range(10 * SPARE_TIMES):
-        served = Request(Lane(), RequestKind.WRITE, [], (), 1, 0)
+        served = Request(ConnectionOrder(), RequestKind.WRITE, [], (), 1, 0)
         waiters.park(served, awaited, [b"q"], Blocked(3_600_000, NullArray(), (0, 0)), 0)
         waiters.forget(served)
     assert waiters.times < 2 * SPARE_TIMES
@@ -141,7 +143,9 @@ def test_in_a_session_a_number_gets_its_element_though_another_attempt_took_it(r
 
 
 def test_in_a_transaction_nothing_waits(rig):
-    request = Request(Lane(), RequestKind.WRITE, [[b"EXEC", b"1"], [b"BLPOP", b"q", b"0"]], (), 1, 9)
+    request = Request(
+        ConnectionOrder(), RequestKind.WRITE, [[b"EXEC", b"1"], [b"BLPOP", b"q", b"0"]], (), 1, 9
+    )
     rig.replica.submit(request)
     rig.turn()
     assert request.replies == [[NullArray()]]

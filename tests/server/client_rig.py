@@ -85,7 +85,7 @@ class Rig:
         self.tracking = self.listener.tracking
 
     def _submit(self, request, now_ms) -> None:
-        request.lane.held_bytes += request.size
+        request.order.held_bytes += request.size
         self.requests.append(request)
 
     def _wake(self) -> None:
@@ -114,7 +114,7 @@ class Rig:
         for request in answered:
             assert request.answers > 0
             request.replies = [reply(request, at) for at in range(request.answers)]
-            request.lane.held_bytes -= request.size
+            request.order.held_bytes -= request.size
         self.listener.finished(answered)
         self.listener.flush()
 

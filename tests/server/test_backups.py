@@ -48,8 +48,8 @@ class Server:
         """Answer the oldest question, as the listener does at the end of a turn."""
         request = self.requests.pop(0)
         request.replies = [reply]
-        request.lane.owner.marked = True
-        request.lane.owner.flush()
+        request.order.owner.marked = True
+        request.order.owner.flush()
 
     @property
     def copies(self) -> list[Path]:

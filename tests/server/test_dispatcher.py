@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.reply import OK, NullArray, Refusal, Status
-from balsadb.replica.request import Lane, RequestKind
+from balsadb.replica.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.command_group import names_of
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.dispatcher import Dispatcher
@@ -52,19 +52,19 @@ def sort(dispatcher, *lines):
 
 def test_reads_alone_make_a_read(dispatcher):
     group = sort(dispatcher, "GET a", "MGET a b")
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.READ
     assert request.commands == [argv("GET a"), argv("MGET a b")]
     assert request.answers == 2
 
 
 def test_reads_of_a_readonly_connection_are_stale_reads(dispatcher):
-    assert sort(dispatcher, "GET a").request(Lane(), readonly=True).kind is RequestKind.STALE_READ
+    assert sort(dispatcher, "GET a").request(ConnectionOrder(), readonly=True).kind is RequestKind.STALE_READ
 
 
 def test_reads_among_writes_ride_as_local_slots(dispatcher):
     group = sort(dispatcher, "GET a", "SET a 1", "GET a", "SET b 2", "GET b")
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.WRITE
     assert request.commands == [argv("SET a 1"), argv("SET b 2")]
     assert request.reads == [(0, argv("GET a")), (1, argv("GET a")), (2, argv("GET b"))]
@@ -97,7 +97,7 @@ def test_a_transaction_with_a_write_is_one_block_in_the_log(dispatcher):
 
 def test_a_transaction_of_reads_alone_is_a_read(dispatcher):
     group = sort(dispatcher, "MULTI", "GET a", "GET b", "EXEC")
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.READ
     assert request.transaction
     assert request.commands == [argv("GET a"), argv("GET b")]
@@ -106,7 +106,7 @@ def test_a_transaction_of_reads_alone_is_a_read(dispatcher):
 
 def test_a_transaction_of_reads_beside_other_commands_goes_through_the_log(dispatcher):
     group = sort(dispatcher, "MULTI", "GET a", "EXEC", "GET b", "SET c 1", "GET c")
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert request.commands == [[b"EXEC", b"1"], argv("GET a"), argv("SET c 1")]
     assert request.reads == [(2, argv("GET b")), (3, argv("GET c"))]
     assert request.answers == 4
@@ -362,7 +362,7 @@ def test_sessions_inside_a_transaction_are_refused_and_abort_it(dispatcher, comm
 def test_what_the_whole_cluster_decides_has_a_piece_of_its_own(dispatcher, text):
     group = sort(dispatcher, text, "GET a")
     assert group.taken == 1
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert (request.kind, request.commands, request.answers) == (RequestKind.CHANGE, [argv(text)], 1)
     before = sort(dispatcher, "GET a", "NOSUCH", text)
     assert (before.taken, before.change) == (2, None)
@@ -378,7 +378,7 @@ def test_what_looks_at_many_keys_ends_its_piece(dispatcher):
     """One connection may ask for thousands of them at once; between two others get their turn."""
     group = sort(dispatcher, "GET a", "KEYS *", "KEYS *")
     assert (group.taken, group.costly) == (2, True)
-    assert group.request(Lane(), readonly=False).costly
+    assert group.request(ConnectionOrder(), readonly=False).costly
     assert not sort(dispatcher, "GET a", "GET b").costly
 
 
@@ -435,7 +435,7 @@ def test_a_command_that_ends_a_piece_counts_once_though_its_successors_wait():
     ],
 )
 def test_every_reply_of_a_request_belongs_to_a_command(dispatcher, lines, names):
-    request = sort(dispatcher, *lines).request(Lane(), readonly=False)
+    request = sort(dispatcher, *lines).request(ConnectionOrder(), readonly=False)
     assert names_of(request) == argv(names)
     assert len(names_of(request)) == request.answers
 

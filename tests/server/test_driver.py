@@ -123,16 +123,16 @@ def test_a_read_of_cold_keys_that_fails_stops_the_node_unless_the_state_was_repl
     """An install closes the old state; what is still being read from it is of no use and no damage either."""
 
     made = make(loop, InvariantError("never asked"))
-    made.replica.awaits = lambda warm: awaited
-    made.replica.prefetched = lambda warm, records: None
+    made.replica.awaits = lambda prefetch: awaited
+    made.replica.prefetched = lambda prefetch, records: None
     done = loop.create_future()
     done.set_exception(StorageError("the state is closed"))
-    warm = Prefetch([b"k"], None, 0)
+    prefetch = Prefetch([b"k"], None, 0)
     if awaited:
         with pytest.raises(Stopped, match="closed"):
-            made._prefetched(warm, done)
+            made._prefetched(prefetch, done)
     else:
-        made._prefetched(warm, done)
+        made._prefetched(prefetch, done)
 
 
 def test_a_read_of_the_log_that_finds_nothing_is_told_too(loop):
@@ -164,13 +164,13 @@ def reading(loop, monkeypatch):
     """A driver that has keys read, and the state that they are read from."""
     made, state = make(loop, InvariantError("never asked")), TimedState()
     monkeypatch.setattr(made._clock, "seconds", lambda: state.now)
-    made.replica.awaits = lambda warm: True
+    made.replica.awaits = lambda prefetch: True
     made._turn = lambda: None
 
     def read(keys: int) -> bool:
         """Have keys read, and tell whether the loop did it all by itself."""
         taken = []
-        made.replica.prefetched = lambda warm, records: taken.append(len(records))
+        made.replica.prefetched = lambda prefetch, records: taken.append(len(records))
         state.threads.clear()
         made._prefetch(Prefetch([b"k"] * keys, state, 0))
         while not taken:

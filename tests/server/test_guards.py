@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.users import Account
-from balsadb.replica.request import Lane
+from balsadb.replica.request import ConnectionOrder
 from balsadb.server.clients import guards
 from balsadb.server.clients.command_group import names_of
 from balsadb.server.clients.commands.client_state import ClientState
@@ -66,17 +66,17 @@ def test_what_is_refused_keeps_its_place_among_what_is_not():
 
 def test_everything_for_the_replica_says_whose_it_is():
     (group,) = Client(b"reader").groups(b"GET a", b"INCR a", b"GET a")
-    request = group.request(Lane(), readonly=False)
+    request = group.request(ConnectionOrder(), readonly=False)
     assert request.asker == (b"reader", 7, 0)
     assert request.commands == [[b"INCR", b"a"]]
     assert [argv[:4] for _, argv in request.reads] == [SIGN, SIGN]
     assert names_of(request) == [b"GET", b"INCR", b"GET"]
     *_, group = Client(b"reader").groups(b"MULTI", b"GET a", b"EXEC")
-    request = group.request(Lane(), readonly=True)
+    request = group.request(ConnectionOrder(), readonly=True)
     assert request.transaction
     assert request.commands == [[*SIGN, b"GET", b"a"]]
     (group,) = Client(b"default").groups(b"INCR a")
-    assert group.request(Lane(), readonly=False).asker is None
+    assert group.request(ConnectionOrder(), readonly=False).asker is None
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.touched import Touched
 from balsadb.server.clients import tracking
 from balsadb.server.clients.commands.client_state import ClientState, Interest, Mode
@@ -49,13 +49,13 @@ class CallQueue:
 
     def read(self, client: ClientState, line: bytes, index: int = 5) -> None:
         """Let a client have read something as of a log index."""
-        request = Request(Lane(), RequestKind.READ, [line.split()], (), 1, 0)
+        request = Request(ConnectionOrder(), RequestKind.READ, [line.split()], (), 1, 0)
         request.tracker, request.seen_index = client.tracking, index
         self.tracking.remember([request])
 
     def change(self, *keys: bytes | None, index: int = 6, writer: ClientState | None = None) -> None:
-        lane = None if writer is None else Lane(Owner(writer))
-        self.tracking.tell([Touched(key, index, lane) for key in keys])
+        order = None if writer is None else ConnectionOrder(Owner(writer))
+        self.tracking.tell([Touched(key, index, order) for key in keys])
 
 
 @pytest.fixture

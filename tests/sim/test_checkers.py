@@ -16,7 +16,7 @@ from balsadb.sim.checkers.elections import ElectionSafety
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.matching import LogMatching
-from balsadb.sim.checkers.order import ConnectionOrder
+from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.checkers.promises import check_restart
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
@@ -48,8 +48,8 @@ class TestLedger:
 
 
 class TestOrder:
-    def order(self, only_appends: bool = True) -> ConnectionOrder:
-        order = ConnectionOrder(only_appends)
+    def order(self, only_appends: bool = True) -> OrderChecker:
+        order = OrderChecker(only_appends)
         order.sent(Action.APPEND, b"k", b"1,")
         order.answered(Action.APPEND, b"k", b"1,", 2)
         order.sent(Action.APPEND, b"k", b"2,")

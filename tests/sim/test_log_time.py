@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.reply import Refusal
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.server import START_MS
 from sim.lab.cluster import LabCluster
 
@@ -29,7 +29,7 @@ def ask(cluster: LabCluster, node: NodeId, text: str, *, write: bool = False) ->
     for _ in range(50):
         replica = cluster.servers[node].replica
         assert replica is not None
-        request = Request(Lane(), kind, [text.encode().split()], (), 1, len(text))
+        request = Request(ConnectionOrder(), kind, [text.encode().split()], (), 1, len(text))
         replica.submit(request, cluster.now_ms)
         cluster.servers[node].wake()
         assert cluster.wait(lambda request=request: request.replies is not None, 5_000)

@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.refusals import SESSION_EXPIRED
 from balsadb.kv.reply import Mapping, Refusal, Reply
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 
 HOUR_MS = 3_600_000
@@ -38,7 +38,7 @@ class Sessions(LabCluster):
         """Send what gets one answer to one server, again and again until the answer is definite."""
         words = [command.encode().split() for command in commands]
         for _ in range(10):
-            request = Request(Lane(self), RequestKind.WRITE, words, [], 1, 1)
+            request = Request(ConnectionOrder(self), RequestKind.WRITE, words, [], 1, 1)
             replica = self.servers[node].replica
             assert replica is not None
             replica.submit(request, self.now_ms)

@@ -9,7 +9,7 @@ import pytest
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.refusals import TOO_OLD
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.world import World
 from sim.lab.cluster import LabCluster
 
@@ -84,14 +84,14 @@ def read(cluster: LabCluster, node: int) -> Reply:
     """Read as a READONLY connection does: answered or refused at once."""
     server = cluster.servers[node]
     assert server.replica is not None
-    request = Request(Lane(cluster.calls), RequestKind.STALE_READ, [[b"GET", b"log"]], [], 1, 1)
+    request = Request(ConnectionOrder(cluster.calls), RequestKind.STALE_READ, [[b"GET", b"log"]], [], 1, 1)
     replies: list[Reply] = []
 
     class Owner:
         def answered(self, request: Request) -> None:
             replies.extend(request.replies or ())
 
-    request.lane.owner = Owner()
+    request.order.owner = Owner()
     server.replica.submit(request, cluster.scheduler.now_ms)
     server.wake()
     assert cluster.wait(lambda: bool(replies), 20)

@@ -22,9 +22,9 @@ from balsadb.cli.flags import Servers, talks
 from balsadb.client.ask import ask
 from balsadb.client.call import Address
 from balsadb.client.credentials import Credentials, make_credentials
+from balsadb.client.encoding import Word
 from balsadb.client.servers import SERVERS_VARIABLE, find_target
 from balsadb.client.tls import CA_VARIABLE, from_environment
-from balsadb.client.words import Word
 from balsadb.errors import ClientError, NoServer, OutcomeUnknown, UsageError
 from balsadb.password_file import read_password, read_password_file
 

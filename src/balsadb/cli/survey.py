@@ -13,7 +13,7 @@ from balsadb.cli.contact import Contact, MissingFlags, reason
 from balsadb.cli.diagnosis import Answer, Cluster
 from balsadb.client.ask import pairs
 from balsadb.client.call import Address
-from balsadb.client.words import Word
+from balsadb.client.encoding import Word
 from balsadb.errors import (
     ClientError,
     CommandError,

@@ -1,7 +1,7 @@
 """The Clerk: BalsaDB's own client, which hides that there are several servers.
 
-1. A caller's operation becomes one encoded command and a way to read its answer (`operations.py`, `words.py`;
-   several in a `Batch`, `batch.py`).
+1. A caller's operation becomes one encoded command and a way to read its answer (`operations.py`,
+   `encoding.py`; several in a `Batch`, `batch.py`).
 2. The core decides which server gets it, what may be sent again after a failure, and what the caller must be
    told at the end. It is a pure state machine, events in, actions out: `core.py` has the connections,
    `call_queue.py` the calls, `session.py` the numbers of writes, `server_selector.py` the servers,

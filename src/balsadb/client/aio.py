@@ -23,13 +23,13 @@ from balsadb.client.batch import Batch, as_transaction
 from balsadb.client.call import Address, Call, Close, Command, Connect, Probe, Send
 from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
+from balsadb.client.encoding import Word
 from balsadb.client.fork import tell_when_forked
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.servers import Turns, describe_failure, is_lasting
-from balsadb.client.words import Word
 from balsadb.errors import ClientError, ReplyLost, UsageError
 from balsadb.kv.reply import NullArray
 

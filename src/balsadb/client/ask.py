@@ -12,10 +12,10 @@ from typing import Any, Self
 from balsadb.address import format_address
 from balsadb.client.call import Address
 from balsadb.client.credentials import Credentials
+from balsadb.client.encoding import Word, encode, to_python
 from balsadb.client.servers import describe_failure
 from balsadb.client.tls import TlsSetting, client_context
 from balsadb.client.verdicts import Verdict, judge
-from balsadb.client.words import Word, encode, to_python
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.resp.decode import ReplyParser

@@ -14,8 +14,8 @@ from typing import Any, Generic, Self, TypeVar
 
 from balsadb.client import operations
 from balsadb.client.commands import Commands
+from balsadb.client.encoding import Word, to_python, transaction
 from balsadb.client.operations import Operation
-from balsadb.client.words import Word, to_python, transaction
 from balsadb.errors import CommandError
 
 R = TypeVar("R", covariant=True)

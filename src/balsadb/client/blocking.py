@@ -20,12 +20,12 @@ from balsadb.client.call import Address, Call
 from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
 from balsadb.client.core import ClerkCore
+from balsadb.client.encoding import Word
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.client.sockets import Sockets
-from balsadb.client.words import Word
 from balsadb.errors import ClientError, NotApplied, ReplyLost
 from balsadb.kv.reply import NullArray
 

@@ -13,10 +13,10 @@ from math import inf
 from typing import Any, Final
 
 from balsadb.client.call import Call, ClerkOptions, Command, Kind, Random
+from balsadb.client.encoding import command
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.session import RENEWALS, Session
 from balsadb.client.verdicts import Verdict, judge
-from balsadb.client.words import command
 from balsadb.errors import (
     AuthenticationError,
     ClientError,

@@ -47,9 +47,9 @@ from balsadb.client.call import (
 )
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
+from balsadb.client.encoding import encode
 from balsadb.client.server_selector import ServerSelector, read_members
 from balsadb.client.verdicts import Verdict, judge
-from balsadb.client.words import encode
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
 from balsadb.kv.reply import Refusal
 

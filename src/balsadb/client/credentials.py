@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from balsadb.client.words import encode
+from balsadb.client.encoding import encode
 from balsadb.errors import UsageError
 
 

@@ -12,10 +12,10 @@ from balsadb.address import format_addresses
 from balsadb.client.call import Address, ClerkOptions
 from balsadb.client.core import ClerkCore
 from balsadb.client.credentials import make_credentials
+from balsadb.client.encoding import to_text
 from balsadb.client.operations import Operation
 from balsadb.client.servers import find_target
 from balsadb.client.tls import TlsSetting, client_context, from_environment
-from balsadb.client.words import to_text
 from balsadb.errors import UsageError
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """What the methods of both fronts mean: for each, the command to send and the way to read its answer.
 
-What callers may pass stands there; here it is any object, see `words.Word`.
+What callers may pass stands there; here it is any object, see `encoding.Word`.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from math import ceil, inf
 from typing import Any, Generic, TypeVar, cast
 
 from balsadb.client.call import ClerkOptions, Command, Kind
+from balsadb.client.encoding import BLOCKING_READS, READS, TIMEOUT_AT, classify, command, to_bytes, to_python
 from balsadb.client.session import RENEWALS
-from balsadb.client.words import BLOCKING_READS, READS, TIMEOUT_AT, classify, command, to_bytes, to_python
 from balsadb.errors import UsageError
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.client.call import Call
-from balsadb.client.words import bulk
+from balsadb.client.encoding import bulk
 from balsadb.kv.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3

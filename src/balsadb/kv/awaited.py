@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.batch import ASKED, ASKED_WORDS
 from balsadb.kv.command import Command, Kind
-from balsadb.kv.note import ONCE_WORDS
+from balsadb.kv.command_record import ONCE_WORDS
 from balsadb.kv.pages import LIST, SORTED_SET, STREAM
 from balsadb.kv.table import lookup
 

@@ -376,7 +376,7 @@ class DeltaStore(Records):
         """Tell whether the record of a key, or that it is absent, is known without a look at the base."""
         return self.complete or key in self._part(key)
 
-    def warm(self, keys: Sequence[bytes], records: Sequence[Record | None], forgotten: int) -> None:
+    def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], forgotten: int) -> None:
         """Take records that were read from the base (rule R5), when `forgotten` was what is given.
 
         A key may have got a new record, been written and forgotten since; then what was read is too old. So

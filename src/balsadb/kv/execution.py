@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.batch_content import Asker, SelectedAsker
 from balsadb.kv.command import Command, Handler, Kind
+from balsadb.kv.command_record import ONCE_WORDS, Note, checksum_of
 from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.numbers import integer
@@ -26,7 +27,6 @@ from balsadb.kv.features import TYPES, UNSHARED
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
-from balsadb.kv.note import ONCE_WORDS, Note, checksum_of
 from balsadb.kv.refusals import (
     BAD_TRANSACTION,
     NOT_A_READ,

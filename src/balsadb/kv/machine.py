@@ -34,7 +34,7 @@ from balsadb.kv.memory import MemoryBase
 from balsadb.kv.names import NAMED, followed, is_followed, key_prefix, unquoted
 from balsadb.kv.observed import Observed
 from balsadb.kv.pages import LIST, SORTED_SET, Collection, Page
-from balsadb.kv.places import cold_names
+from balsadb.kv.prefetch import cold_names
 from balsadb.kv.presence import Presence
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Reply

@@ -1,7 +1,8 @@
 """Which pages are missing for a command on one collection, where the command's words say what it looks at.
 
-`places` finds that out for any command by trying it, which takes several times as long as the command. These
-are the ones that programs give all the time. A page that is overlooked here is read when the command runs.
+`prefetch` finds that out for any command by trying it, which takes several times as long as the command.
+These are the ones that programs give all the time. A page that is overlooked here is read when the command
+runs.
 """
 
 from __future__ import annotations

@@ -26,6 +26,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
+from balsadb.kv.command_record import NOT_KEPT, Newest, Note, NotKept
 from balsadb.kv.limits import (
     REPLIES_BYTES_MAX,
     SESSION_BYTES_MAX,
@@ -33,7 +34,6 @@ from balsadb.kv.limits import (
     SESSIONS_BYTES_MAX,
     SESSIONS_MAX,
 )
-from balsadb.kv.note import NOT_KEPT, Newest, Note, NotKept
 from balsadb.kv.refusals import (
     REPLY_NOT_KEPT,
     SEQUENCE_BELOW,

@@ -30,10 +30,10 @@ import redis
 
 from balsadb.client.call import Address, Before, Call, ClerkOptions, Close, Command, Connect, Kind, Send
 from balsadb.client.core import ClerkCore
+from balsadb.client.encoding import CONNECTION_STATE, READS, command, transaction
 from balsadb.client.operations import execute
 from balsadb.client.server_selector import read_members
 from balsadb.client.servers import describe_failure, is_lasting
-from balsadb.client.words import CONNECTION_STATE, READS, command, transaction
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, UsageError
 from balsadb.kv.reply import Refusal, Status
 from balsadb.redis.errors import translate

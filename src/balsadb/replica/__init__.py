@@ -3,7 +3,7 @@
 A `Replica` holds a Raft node and a state machine and keeps the promise that any server serves any client:
 
 1. Commands reach it as `Request`s: what one connection sent in one piece. Requests of a connection take
-   effect in the order sent; a `Lane` sees to that (rule P6).
+   effect in the order sent; a `ConnectionOrder` sees to that (rule P6).
 2. Writes that arrived in one turn of the event loop, or a moment later (`batching/`), become **one**
    payload, tagged with its origin (node, boot, sequence), and are proposed to Raft: appended here when this
    node leads, else sent to the leader *addressed to a term* (`proposals.py`, rules P1-P3).
@@ -24,6 +24,6 @@ The server and the simulator run this same object.
 from balsadb.replica.effects import Effects
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
-__all__ = ["Effects", "Lane", "Replica", "ReplicaOptions", "Request", "RequestKind"]
+__all__ = ["Effects", "ConnectionOrder", "Replica", "ReplicaOptions", "Request", "RequestKind"]

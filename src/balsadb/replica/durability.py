@@ -30,7 +30,7 @@ class Durability:
     def add(self, request: Request, now_ms: int) -> Reply:
         """Take a request; return its answer if that is known, or None."""
         wanted = Copies(request.commands[0])
-        reply = self._look(wanted, request.lane.written)
+        reply = self._look(wanted, request.order.written)
         if reply is None:
             self._waiting[request] = wanted, now_ms + wanted.timeout_ms if wanted.timeout_ms else 0
         return reply
@@ -55,9 +55,9 @@ class Durability:
     def go_on(self, now_ms: int) -> Iterator[tuple[Request, Reply]]:
         """Take out those that have what they want, or no more time, with their answers."""
         for request, (wanted, until_ms) in list(self._waiting.items()):
-            reply = self._look(wanted, request.lane.written)
+            reply = self._look(wanted, request.order.written)
             if reply is None and until_ms and until_ms <= now_ms:
-                reply = self.count(request.commands[0], request.lane.written)
+                reply = self.count(request.commands[0], request.order.written)
             if reply is not None:
                 del self._waiting[request]
                 yield request, reply
@@ -66,7 +66,7 @@ class Durability:
         """Take out a request; return what it would hear if its time were over, or None if it is not here."""
         if self._waiting.pop(request, None) is None:
             return None
-        return self.count(request.commands[0], request.lane.written)
+        return self.count(request.commands[0], request.order.written)
 
     def everything(self) -> list[tuple[Request, Reply]]:
         """Take out all, with what is true now."""

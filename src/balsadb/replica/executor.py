@@ -141,7 +141,7 @@ class Executor:
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # Only the origin answers, and only from its own apply; nothing is keyed by index.
         for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, now_ms):
-            request.lane.written = entry.index
+            request.order.written = entry.index
             request.seen_index = entry.index - 1  # others may have changed a key behind its reads
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)

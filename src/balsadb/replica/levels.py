@@ -32,7 +32,7 @@ class FeatureLevels:
 
     def is_early(self, request: Request) -> bool:
         """Tell whether a request has commands on which the members have not agreed, or waits behind them."""
-        if any(other.lane is request.lane for other in self._early):
+        if any(other.order is request.order for other in self._early):
             return True
         needed = USERS  # not agreed on by the members
         for argv in request.commands:

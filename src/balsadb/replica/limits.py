@@ -52,9 +52,9 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     release_bytes: int = 32 * 1024 * 1024
     """A cut is made after this many bytes of log, however few keys they change, so that the log can be
     shortened."""
-    warm_keys_max: int = 4_096
+    prefetch_keys_max: int = 4_096
     """Keys that are read from the disk at a time before what needs them runs (rule R5)."""
-    warm_slices_max: int = 64
+    prefetch_slices_max: int = 64
     """Slices of keys that are brought closer at a time before the scans that need them run."""
     read_questions_max: int = 64
     """Read-index questions in flight. Past it reads collect for the next question."""

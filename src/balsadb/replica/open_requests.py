@@ -6,7 +6,7 @@ from collections import deque
 
 from balsadb.errors import InvariantError
 from balsadb.kv.reply import Refusal, Reply
-from balsadb.replica.request import Lane, Request
+from balsadb.replica.request import ConnectionOrder, Request
 from balsadb.replica.waiters import Waiters
 
 
@@ -19,9 +19,9 @@ class OpenRequests:
         """Bytes of all requests without an answer."""
         self.finished: list[Request] = []
         """For clients, in the order answered."""
-        self.ripe: deque[Lane] = deque()
-        """Lanes whose backlog may move on."""
-        self.own_lane = Lane()
+        self.ripe: deque[ConnectionOrder] = deque()
+        """Connections whose backlog may move on."""
+        self.own_order = ConnectionOrder()
         """Of requests that no client has made."""
 
     def finish(self, request: Request, replies: list[Reply]) -> None:
@@ -31,14 +31,14 @@ class OpenRequests:
         request.replies = replies
         if request.waits:
             self._waiters.forget(request)
-        lane = request.lane
-        lane.flying -= 1
-        lane.held_bytes -= request.size
+        order = request.order
+        order.flying -= 1
+        order.held_bytes -= request.size
         self.held_bytes -= request.size
-        if lane is not self.own_lane:
+        if order is not self.own_order:
             self.finished.append(request)
-        if lane.backlog and not lane.flying:
-            self.ripe.append(lane)
+        if order.backlog and not order.flying:
+            self.ripe.append(order)
 
     def refuse(self, request: Request, refusal: Refusal) -> None:
         """Answer all commands of a request with the same error."""

@@ -13,7 +13,7 @@ from balsadb.replica.identity import bind_members
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import FOR_EVER
 
 
@@ -24,7 +24,7 @@ class OwnEntries:
         self,
         node: Node,
         machine: StateMachine,
-        lane: Lane,
+        order: ConnectionOrder,
         proposals: Proposals,
         membership: Membership,
         levels: FeatureLevels,
@@ -32,7 +32,7 @@ class OwnEntries:
     ) -> None:
         self._node = node
         self._machine = machine
-        self._lane = lane
+        self._order = order
         self._proposals = proposals
         self._membership = membership
         self._levels = levels
@@ -41,12 +41,12 @@ class OwnEntries:
     @property
     def idle(self) -> bool:
         """Tell whether no command of this node itself is under way."""
-        return not self._lane.flying
+        return not self._order.flying
 
     def write(self, command: Command) -> None:
         """Put a command into the log that no client has given."""
-        self._lane.flying += 1
-        request = Request(self._lane, RequestKind.WRITE, [command], (), 1, 0)
+        self._order.flying += 1
+        request = Request(self._order, RequestKind.WRITE, [command], (), 1, 0)
         request.deadline_ms = FOR_EVER
         self._proposals.add(request)
 

@@ -45,7 +45,7 @@ class Prefetch:
         self.base = base
         """Where to read them."""
         self.forgotten = forgotten
-        """See `DeltaStore.warm`."""
+        """See `DeltaStore.prefetched`."""
         self.hints = hints
         """From where on hints are needed; None for none."""
         self.slices = slices
@@ -116,7 +116,7 @@ class Prefetcher:
         """Take the records of keys that were wanted."""
         if prefetch is self.under_way:
             self.under_way = None
-            self._machine.store.warm(prefetch.keys, records, prefetch.forgotten)
+            self._machine.store.prefetched(prefetch.keys, records, prefetch.forgotten)
 
     def serve_entries(self, entries: deque[Entry]) -> bool:
         """Have the keys read that the next entries need; tell whether the first may be applied."""
@@ -147,7 +147,7 @@ class Prefetcher:
                     keys += self._machine.cold_keys(payload)
                 else:
                     keys += self._machine.cold_keys(payload, own.reads, own.batch)
-            if len(keys) > self._options.warm_keys_max:
+            if len(keys) > self._options.prefetch_keys_max:
                 break
             self._index = entry.index
         keys += self._machine.cold_due_keys(time_ms, count)
@@ -174,7 +174,7 @@ class Prefetcher:
         for count, request in enumerate(due, 1):  # noqa: B007
             keys += self._machine.cold_keys_of(request.commands)
             slices += self._machine.places(request.commands)
-            if len(keys) > self._options.warm_keys_max or slices:
+            if len(keys) > self._options.prefetch_keys_max or slices:
                 break
         self._rounds += 1
         if keys and self._rounds < ROUNDS_MAX:
@@ -183,12 +183,12 @@ class Prefetcher:
             self._rounds = 0
         self._reads = count
         self._for_reads = True
-        return self._read(keys, tuple(slices[: self._options.warm_slices_max]))
+        return self._read(keys, tuple(slices[: self._options.prefetch_slices_max]))
 
     def _read(self, keys: list[bytes], slices: tuple[tuple[bytes, int], ...] = ()) -> bool:
         if not keys and not slices:
             return True
         store = self._machine.store
-        wanted = list(dict.fromkeys(keys))[: self._options.warm_keys_max]
+        wanted = list(dict.fromkeys(keys))[: self._options.prefetch_keys_max]
         self.under_way = self.wanted = Prefetch(wanted, store.base, store.forgotten, None, slices)
         return False

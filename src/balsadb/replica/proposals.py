@@ -84,7 +84,7 @@ class Proposals:
         """Queue a request's writes for the next payload."""
         self._queue.append(request)
         self._queued_commands += len(request.commands)
-        self.batching.came(request.lane)
+        self.batching.came(request.order)
 
     @property
     def waiting(self) -> bool:

@@ -106,7 +106,7 @@ class Replica:
         self._own_entries = OwnEntries(
             node,
             machine,
-            self.requests.own_lane,
+            self.requests.own_order,
             self._proposals,
             self.membership,
             self._levels,
@@ -223,25 +223,25 @@ class Replica:
         `now_ms` is when it came, if that is later than the last turn. After a pause of the process the last
         turn may be so long ago that the deadline of a request that has just come would be over.
         """
-        lane, requests = request.lane, self.requests
+        order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
         request.deadline_ms = self.now_ms + self._timeout_ms
         # Rule B1: refused before anything else knows it, so certainly not applied.
         refused = requests.held_bytes > 0 and requests.held_bytes + request.size > self._queued_bytes_max
         requests.held_bytes += request.size
-        lane.held_bytes += request.size
+        order.held_bytes += request.size
         if refused:
-            lane.flying += 1
+            order.flying += 1
             requests.refuse(request, BUSY)
-        elif lane.admits(request.kind):
+        elif order.admits(request.kind):
             self._dispatch(request)
         else:
-            lane.backlog.append(request)
+            order.backlog.append(request)
 
     def _dispatch(self, request: Request) -> None:
-        lane, requests = request.lane, self.requests
-        lane.kind = request.kind
-        lane.flying += 1
+        order, requests = request.order, self.requests
+        order.kind = request.kind
+        order.flying += 1
         if self.membership.outside is not None:
             requests.refuse(request, self.membership.outside)
         elif self._executor.loading:
@@ -254,7 +254,7 @@ class Replica:
                 if refusal is not None:
                     requests.refuse(request, refusal)
             elif request.scripts and self.machine.takes_long(request.commands):
-                lane.kind = _LONG_WRITE
+                order.kind = _LONG_WRITE
                 self._long.waiting.append(request)
             else:
                 self._proposals.add(request)
@@ -317,9 +317,9 @@ class Replica:
         """Dispatch what waited for a change of kind; a loop and not a recursion, for long backlogs."""
         ripe = self.requests.ripe
         while ripe:
-            lane = ripe.popleft()
-            backlog = lane.backlog
-            while backlog and (not lane.flying or lane.kind is backlog[0].kind):
+            order = ripe.popleft()
+            backlog = order.backlog
+            while backlog and (not order.flying or order.kind is backlog[0].kind):
                 self._dispatch(backlog.popleft())
 
     # ------------------------------------------------------- input from outside
@@ -470,10 +470,10 @@ class Replica:
         for request in [*waiting, *self._reads.everything(), *due]:
             requests.refuse(request, NOT_APPLIED)
         while requests.ripe:
-            lane = requests.ripe.popleft()
-            while lane.backlog:
-                lane.flying += 1
-                requests.refuse(lane.backlog.popleft(), NOT_APPLIED)
+            order = requests.ripe.popleft()
+            while order.backlog:
+                order.flying += 1
+                requests.refuse(order.backlog.popleft(), NOT_APPLIED)
         finished, requests.finished = requests.finished, []
         return finished
 

@@ -1,9 +1,9 @@
 """What clients ask for, and the order within one connection (rule P6).
 
 A `Request` is the work of one piece of a connection's input: either reads alone, or writes with the reads
-that stand between them. A `Lane` is one connection: it lets requests of one kind overlap (writes follow
-each other through the log, reads are answered in order) and makes a change of kind wait until what came
-before is answered. So `SET a 1` then `GET a` never answers the old value.
+that stand between them. A `ConnectionOrder` is one connection: it lets requests of one kind overlap (writes
+follow each other through the log, reads are answered in order) and makes a change of kind wait until what
+came before is answered. So `SET a 1` then `GET a` never answers the old value.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ class RequestKind(IntEnum):
     COPIES = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
-    """Of a lane alone, so that no write overtakes one that waits for its turn (`long_writes.py`)."""
+    """Of a `ConnectionOrder` alone, so that no write overtakes one that waits for its turn
+    (`long_writes.py`)."""
 
 
 class Request:
@@ -48,7 +49,7 @@ class Request:
         "costly",
         "deadline_ms",
         "kind",
-        "lane",
+        "order",
         "leaving",
         "literals",
         "reads",
@@ -65,7 +66,7 @@ class Request:
 
     def __init__(
         self,
-        lane: Lane,
+        order: ConnectionOrder,
         kind: RequestKind,
         commands: list[Command],
         reads: Sequence[tuple[int, Command]],
@@ -74,7 +75,7 @@ class Request:
         *,
         transaction: bool = False,
     ) -> None:
-        self.lane = lane
+        self.order = order
         self.kind = kind
         self.commands = commands
         """Of a WRITE: what goes into the log (flat, see `kv.batch`). Of a read: the reads in order."""
@@ -117,7 +118,7 @@ class Request:
         """The answer; None while there is none. Never changed again once set."""
 
 
-class Lane:
+class ConnectionOrder:
     """The order of one connection. `owner` is whatever the driver wants to find again."""
 
     __slots__ = ("answered", "backlog", "flying", "held_bytes", "kind", "owner", "written")
@@ -131,7 +132,7 @@ class Lane:
         self.backlog: deque[Request] = deque()
         """Requests that wait for a change of kind; bounded by the listener, which stops reading."""
         self.held_bytes = 0
-        """Bytes of all requests of this lane that have no answer yet."""
+        """Bytes of all requests of this connection that have no answer yet."""
         self.answered = 0
         """In which payload its last write was answered; 0 when it has sent another one since."""
         self.written = 0

@@ -9,7 +9,7 @@ from balsadb.kv.names import key_of
 from balsadb.kv.observed import Changes
 from balsadb.raft.types import Index
 from balsadb.replica.proposals import Payload
-from balsadb.replica.request import Lane, Request
+from balsadb.replica.request import ConnectionOrder, Request
 
 
 class Touched:
@@ -17,7 +17,7 @@ class Touched:
 
     __slots__ = ("index", "key", "writer")
 
-    def __init__(self, key: bytes | None, index: Index, writer: Lane | None) -> None:
+    def __init__(self, key: bytes | None, index: Index, writer: ConnectionOrder | None) -> None:
         self.key = key
         """None for all keys."""
         self.index = index
@@ -33,7 +33,7 @@ def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[
     for name, (first, last) in changes.items():
         place = bisect_right(ends, first) if first >= 0 else len(ends)
         alone = place < len(ends) and last < ends[place]
-        found.append(Touched(key_of(name), index, requests[place].lane if alone else None))
+        found.append(Touched(key_of(name), index, requests[place].order if alone else None))
     return found
 
 

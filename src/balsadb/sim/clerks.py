@@ -19,7 +19,7 @@ from balsadb.client.core import ClerkCore
 from balsadb.errors import OutcomeUnknown, ReplyLost
 from balsadb.kv.reply import OK, Reply
 from balsadb.raft.types import NOBODY, NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.sim.connections import End
@@ -216,7 +216,7 @@ class ClientPort(asyncio.Protocol):
     def __init__(self, server: Server) -> None:
         self._server = server
         self._parser = CommandParser()
-        self._lane = Lane(self)
+        self._order = ConnectionOrder(self)
         self._due: deque[Request | bytes] = deque()
         """What was asked for, or is answered already, in order."""
 
@@ -234,7 +234,7 @@ class ClientPort(asyncio.Protocol):
                 self._due.append(self._members())
                 continue
             kind = RequestKind.READ if argv[0] == b"GET" else RequestKind.WRITE
-            request = Request(self._lane, kind, [argv], [], 1, sum(map(len, argv)))
+            request = Request(self._order, kind, [argv], [], 1, sum(map(len, argv)))
             self._due.append(request)
             replica.submit(request)
         self._server.wake()

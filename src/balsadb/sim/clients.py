@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from balsadb.kv.reply import Refusal, Reply, Status
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
-from balsadb.sim.checkers.order import ConnectionOrder
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
 
@@ -54,10 +54,10 @@ class Client:
         """True when keys are also put and deleted, so that appends start from changing values."""
         self._server: NodeId = 0
         self._boot = 0
-        self._lane = Lane(self)
+        self._order = ConnectionOrder(self)
         self._flying: list[tuple[Request, _Call]] = []
         self._serial = 0
-        self._order = ConnectionOrder(only_appends=not rewrites)
+        self._checker = OrderChecker(only_appends=not rewrites)
 
     def begin(self) -> None:
         """Think for a moment, then go."""
@@ -89,8 +89,8 @@ class Client:
                 return False
             server = self._rng.choice(alive)
             self._server, self._boot = server.id, server.starts
-            self._lane = Lane(self)
-            self._order.reconnected()
+            self._order = ConnectionOrder(self)
+            self._checker.reconnected()
         return True
 
     def _draw(self) -> list[tuple[Action, bytes, bytes]]:
@@ -125,11 +125,11 @@ class Client:
                     reads.append((position, command))
                 else:
                     position += 1
-            request = Request(self._lane, RequestKind.WRITE, writes, reads, len(commands), size)
+            request = Request(self._order, RequestKind.WRITE, writes, reads, len(commands), size)
         else:
-            request = Request(self._lane, RequestKind.READ, commands, [], len(commands), size)
+            request = Request(self._order, RequestKind.READ, commands, [], len(commands), size)
         for action, key, argument in operations:
-            self._order.sent(action, key, argument)
+            self._checker.sent(action, key, argument)
         self._flying.append((request, _Call(operations, self._now())))
         replica.submit(request)
         self._world.servers[self._server].wake()
@@ -151,7 +151,7 @@ class Client:
             assert first.replies is not None
             for (action, key, argument), reply in zip(call.operations, first.replies, strict=True):
                 self._note(action, key, argument, reply, call.called)
-                self._order.answered(action, key, argument, reply)
+                self._checker.answered(action, key, argument, reply)
             if not self._flying:
                 self.begin()
 

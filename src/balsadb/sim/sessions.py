@@ -18,7 +18,7 @@ from balsadb.kv.batch import ONCE_EXEC
 from balsadb.kv.refusals import SEQUENCE_BELOW, SESSION_EXPIRED
 from balsadb.kv.reply import OK, Refusal, Reply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE, THINK_US_MAX
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
@@ -158,7 +158,7 @@ class SessionClient:
             self._server = server.id
             self._after(PATIENCE_US_MAX, self._impatient, call, len(call.copies))
         size = sum(len(word) for command in words for word in command)
-        request = Request(Lane(self), RequestKind.WRITE, words, [], 1, size)
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, words, [], 1, size)
         self._requests[request] = call, server.id
         server.replica.submit(request)
         server.wake()

@@ -14,7 +14,7 @@ from balsadb.kv.batch import ASKED, EXEC
 from balsadb.kv.reply import Refusal
 from balsadb.kv.table import lookup
 from balsadb.kv.users import DEFAULT
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.visitor import Visitor
 
@@ -126,7 +126,7 @@ class TypesClient(Visitor):
         dice, database = rng.random(), rng.choice(DATABASES)
         if dice < 0.25:
             read = [ASKED, DEFAULT, b"0", database, *self._words(rng.choice(READS))]
-            return Request(Lane(self), RequestKind.READ, [read], (), 1, 0)
+            return Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
         commands = [self._words(rng.choice(WAITS)) if dice < 0.35 else self._write()]
         answers = 1
         if dice > 0.8:  # a transaction, one in three with a key that it has not seen so
@@ -134,7 +134,7 @@ class TypesClient(Visitor):
             some = [command for command in some if not self._is_lonely(command)]
             watched = [b"k", b"7:0"] if rng.random() < 0.3 else []
             commands = [[EXEC, b"%d" % len(some), *watched], *some]
-        request = Request(Lane(self), RequestKind.WRITE, commands, (), answers, 0)
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), answers, 0)
         request.asker = DEFAULT, 0, int(database)
         request.waits = dice < 0.35
         return request

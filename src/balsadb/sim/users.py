@@ -21,7 +21,7 @@ from balsadb.kv.refusals import USER_GONE
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.kv.users import DEFAULT
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE, THINK_US_MAX
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Operation
@@ -97,14 +97,16 @@ class Guest:
                 rights = [b"on", b"+append", b"+get", b"~" + KEY]
                 self._change(server, [b"ACL.SETUSER", SALT, self._name, *rights])
             case Stage.ENTERING:
-                self._send(server, Request(Lane(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0), None)
+                self._send(
+                    server, Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0), None
+                )
             case Stage.DELETING:
                 self._change(server, [b"ACL.DELUSER", self._name])
             case _:
                 self._work(server)
 
     def _change(self, server: Server, words: list[bytes]) -> None:
-        request = Request(Lane(self), RequestKind.WRITE, [words], [], 1, 0)
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, [words], [], 1, 0)
         request.asker = DEFAULT, 0, 0
         self._send(server, request, None)
 
@@ -112,9 +114,11 @@ class Guest:
         """Let the user do one thing, and not wait for it when the operator is about to come."""
         read = [ASKED, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
-            request = Request(Lane(self), RequestKind.READ, [read], [], 1, 0)
+            request = Request(ConnectionOrder(self), RequestKind.READ, [read], [], 1, 0)
         else:
-            request = Request(Lane(self), RequestKind.WRITE, [[b"APPEND", KEY, b"x"]], [(1, read)], 2, 0)
+            request = Request(
+                ConnectionOrder(self), RequestKind.WRITE, [[b"APPEND", KEY, b"x"]], [(1, read)], 2, 0
+            )
             request.asker = self._name, self._born, 0
         self._left -= 1
         self._send(server, request, self._stage)

@@ -18,7 +18,7 @@ from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
 from balsadb.raft.types import NOBODY, Configuration, Index, Member, NodeId, Term
 from balsadb.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bulk import BulkClient
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
@@ -147,7 +147,7 @@ class World:
         """Ask a server for a change of the cluster itself; the answer is ignored."""
         if server.replica is not None:
             self.members.asked += 1
-            request = Request(Lane(None), RequestKind.CHANGE, [words], [], 1, sum(map(len, words)))
+            request = Request(ConnectionOrder(None), RequestKind.CHANGE, [words], [], 1, sum(map(len, words)))
             server.replica.submit(request, self.scheduler.now_ms)
             server.wake()
 
@@ -175,7 +175,9 @@ class World:
             size = self._rng.randint(1, self.plan.padding_bytes)
             # Zeros too: the log must tell them from what a power loss has left out.
             value = self._rng.choice((b"\0", b"x")) * size
-            request = Request(Lane(None), RequestKind.WRITE, [[b"SET", b"padding", value]], [], 1, size)
+            request = Request(
+                ConnectionOrder(None), RequestKind.WRITE, [[b"SET", b"padding", value]], [], 1, size
+            )
             server.replica.submit(request)
             server.wake()
         self.scheduler.after(self._rng.randrange(PAD_US_MAX), self._pad)
@@ -212,15 +214,15 @@ class World:
             self._probed[node] = self.scheduler.now_us
             commands = [[b"GET", key] for key in self._keys]
             reads = [(1, command) for command in commands]
-            lane = Lane(None)
+            order = ConnectionOrder(None)
             request = Request(
-                lane, RequestKind.WRITE, [[b"SET", b"probe", b"%d" % node]], reads, len(reads) + 1, 1
+                order, RequestKind.WRITE, [[b"SET", b"probe", b"%d" % node]], reads, len(reads) + 1, 1
             )
             self._probes[request] = node
             request.context = self.scheduler.now_us / 1e6
             server.replica.submit(request)
             # A separate read takes another way than one that rides on a write; both must be answered.
-            read = Request(Lane(None), RequestKind.READ, commands[:1], [], 1, 1)
+            read = Request(ConnectionOrder(None), RequestKind.READ, commands[:1], [], 1, 1)
             self._probes[read] = -node
             server.replica.submit(read)
             server.wake()
@@ -392,7 +394,7 @@ class World:
 
     def finished(self, server: Server, request: Request) -> None:
         """Bring an answer to its client."""
-        client = request.lane.owner
+        client = request.order.owner
         refused = [getattr(reply, "text", None) for reply in request.replies or []]
         self.note(f"server {server.id} answers {refused}", server.id, routine=True)
         if request.kind is RequestKind.WRITE and not any(refused):

@@ -25,8 +25,8 @@ from balsadb.storage.backup import (
 )
 from balsadb.storage.bucket import Bucket, is_in_bucket
 from balsadb.storage.files import OsFiles
-from balsadb.storage.handing import REST_SECONDS, WRITE, sync_file_range
 from balsadb.storage.state import StateStore
+from balsadb.storage.writeback import REST_SECONDS, WRITE, sync_file_range
 
 KEPT_FREE_SHARE: Final = 0.1
 KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
@@ -163,7 +163,7 @@ class Directory:
 
 
 class _Pace:
-    """Gives a backup to the disk bit by bit (`storage.handing`), and leaves the node room there."""
+    """Gives a backup to the disk bit by bit (`storage.writeback`), and leaves the node room there."""
 
     def __init__(self, directory: str, data: str) -> None:
         usage = shutil.disk_usage(directory)

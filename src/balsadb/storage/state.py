@@ -53,9 +53,9 @@ from balsadb.storage.cut_batch import (
 )
 from balsadb.storage.failures import STATE_REMEDY, failure, state_failure
 from balsadb.storage.files import Files
-from balsadb.storage.handing import HANDED_BYTES, Handing
 from balsadb.storage.links import TABLE, link_state
 from balsadb.storage.space import SpaceKeeper
+from balsadb.storage.writeback import HANDED_BYTES, Writeback
 
 POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
@@ -159,7 +159,7 @@ class StateStore:
         if not read_only:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(f"{path}/{NEXT_CUT}")
-        self._handing = None if read_only else Handing(path, TABLE, self._is_writing)
+        self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
     @property
@@ -281,16 +281,16 @@ class StateStore:
                 for part in cut.parts:
                     self._take(part)
                     time.sleep(PART_REST_SECONDS)  # others wait for Python's lock
-                if self._handing is not None:
-                    self._handing.look()
+                if self._writeback is not None:
+                    self._writeback.look()
                 self._database.flush(True)  # waits without the lock
             except Exception as error:
                 raise self._refusal("write", error) from error
             _keep_for_ever(self._database, no_longer=True)
             self._whole = True
         _stand_back()
-        if self._handing is not None:
-            self._handing.look()
+        if self._writeback is not None:
+            self._writeback.look()
         return cut.size
 
     def _take(self, part: WriteBatch) -> None:
@@ -345,8 +345,8 @@ class StateStore:
 
     def close(self) -> None:
         """Close. In a worker thread: RocksDB waits for its own."""
-        if self._handing is not None:
-            self._handing.close()
+        if self._writeback is not None:
+            self._writeback.close()
         if self._whole:
             self._database.close()
         if self._space is not None:

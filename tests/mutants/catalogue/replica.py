@@ -106,7 +106,7 @@ REPLICA = (
         "P6",
         40,
         (
-            "replica.request:Lane.admits",
+            "replica.request:ConnectionOrder.admits",
             "return not self.backlog and (self.flying == 0 or self.kind is kind)",
             "return True",
         ),

@@ -166,14 +166,14 @@ SNAPSHOTS = (
         "a record that was read before it was forgotten is believed",
         "R5",
         "kv/test_delta.py",
-        ("kv.delta:DeltaStore.warm", "forgotten != self.forgotten", "False"),
+        ("kv.delta:DeltaStore.prefetched", "forgotten != self.forgotten", "False"),
     ),
     scripted(
         "a record that was read ahead is believed whose key left memory for those before it",
         "R5",
         "kv/test_delta.py",
         (
-            "kv.delta:DeltaStore.warm",
+            "kv.delta:DeltaStore.prefetched",
             "for key, record in missing:",
             "for key, record in (found for found in zip(keys, records) if found[0] not in resident):",
         ),
@@ -205,13 +205,13 @@ SNAPSHOTS = (
     scripted(
         "a read does not wait for the reads before it",
         "R5, P6",
-        "replica/test_warming.py",
+        "replica/test_prefetch.py",
         ("replica.executor:Executor.answer_reads", "request = due.popleft()", "request = due.pop()"),
     ),
     scripted(
         "an entry does not wait for its keys",
         "R5",
-        "replica/test_warming.py",
+        "replica/test_prefetch.py",
         ("replica.prefetch:Prefetcher.serve_entries", "return self._read(keys)", "return True"),
     ),
     scripted(

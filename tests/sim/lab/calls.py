@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
@@ -105,7 +105,7 @@ class Calls:
             return
         command = COMMANDS[call.action](call.key, call.argument)
         kind = RequestKind.READ if call.action is Action.GET else RequestKind.WRITE
-        request = Request(Lane(self), kind, [command], [], 1, sum(map(len, command)))
+        request = Request(ConnectionOrder(self), kind, [command], [], 1, sum(map(len, command)))
         request.context = call
         server.replica.submit(request)
         server.wake()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 
 CHANGE_MS = 5_000
@@ -19,7 +19,7 @@ class Asked:
         self.reply: Reply = None
         self.over = False
         argv = [b"RAFT", *(str(word).encode() for word in words)]
-        request = Request(Lane(self), RequestKind.CHANGE, [argv], [], 1, sum(map(len, argv)))
+        request = Request(ConnectionOrder(self), RequestKind.CHANGE, [argv], [], 1, sum(map(len, argv)))
         server = cluster.servers[node]
         assert server.replica is not None
         server.replica.submit(request, cluster.scheduler.now_ms)

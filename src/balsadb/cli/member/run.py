@@ -18,7 +18,7 @@ from balsadb.cli.output import print_json, say, say_columns
 from balsadb.cli.survey import answers_of, explain, text_of
 from balsadb.client.ask import pairs
 from balsadb.client.call import Address
-from balsadb.client.words import Word
+from balsadb.client.encoding import Word
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
 
 ASK_SECONDS = 5.0

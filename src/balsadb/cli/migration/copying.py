@@ -13,7 +13,7 @@ from typing import Any, Final
 from balsadb.cli.migration import slices
 from balsadb.cli.migration.source import Source
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.words import Word
+from balsadb.client.encoding import Word
 from balsadb.errors import BalsaError, CommandError
 from balsadb.kv.pages import LIST
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores

@@ -19,7 +19,7 @@ from balsadb.cli.migration.importing import show_progress
 from balsadb.cli.migration.source import SCANNED
 from balsadb.cli.output import say
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.words import Word
+from balsadb.client.encoding import Word
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.databases import DATABASES
 from balsadb.kv.rdb.dumping import dump

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from balsadb.client.words import Word
+from balsadb.client.encoding import Word
 from balsadb.errors import CommandError
 from balsadb.kv.limits import VALUE_BYTES_MAX
 from balsadb.kv.pages import LIST, SET

@@ -9,8 +9,8 @@ from typing import Any, Final
 from balsadb.address import format_address
 from balsadb.client.ask import Line, parse_info
 from balsadb.client.credentials import make_credentials
+from balsadb.client.encoding import Word
 from balsadb.client.servers import find_target
-from balsadb.client.words import Word
 from balsadb.errors import CommandError, NoServer, OutcomeUnknown
 
 ANSWER_SECONDS: Final = 60.0

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any, Generic
 
-from balsadb.client.commands.words import (
+from balsadb.client.commands.conversions import (
     Value,
     Values,
     duration,
@@ -16,10 +16,10 @@ from balsadb.client.commands.words import (
     pairs,
     several,
 )
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word
 from balsadb.errors import UsageError
 
 

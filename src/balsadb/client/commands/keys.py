@@ -7,11 +7,11 @@ from datetime import timedelta
 from typing import Generic
 
 from balsadb.client import operations
-from balsadb.client.commands.words import done, duration, flag, options
+from balsadb.client.commands.conversions import done, duration, flag, options
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word
 
 
 class Keys(Generic[Text]):

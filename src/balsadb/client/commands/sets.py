@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Generic
 
-from balsadb.client.commands.words import Value, Values, flag, options, several
+from balsadb.client.commands.conversions import Value, Values, flag, options, several
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word
 
 
 def _scan(

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeAlias
 
-from balsadb.client.commands.words import (
+from balsadb.client.commands.conversions import (
     Value,
     Values,
     number,
@@ -15,10 +15,10 @@ from balsadb.client.commands.words import (
     several,
     together,
 )
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word
 from balsadb.errors import UsageError
 
 Cast: TypeAlias = Callable[[Any], Any]

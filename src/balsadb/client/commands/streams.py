@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Generic
 
-from balsadb.client.commands.words import (
+from balsadb.client.commands.conversions import (
     Value,
     done,
     flag,
@@ -18,10 +18,10 @@ from balsadb.client.commands.words import (
     options,
     pairs,
 )
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word
 from balsadb.errors import UsageError
 
 

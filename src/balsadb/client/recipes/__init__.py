@@ -10,9 +10,9 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Generic
 
+from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.recipes.steps import AnyClerk
-from balsadb.client.words import Word
 
 if TYPE_CHECKING:
     from balsadb.client.recipes.barrier import Barrier

@@ -7,6 +7,7 @@ import time
 from datetime import timedelta
 from typing import Final
 
+from balsadb.client.encoding import Word
 from balsadb.client.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.steps import (
     AnyClerk,
@@ -20,7 +21,6 @@ from balsadb.client.recipes.steps import (
     run,
     until,
 )
-from balsadb.client.words import Word
 from balsadb.errors import UsageError
 
 _ARRIVE: Final = """

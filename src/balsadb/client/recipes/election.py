@@ -7,9 +7,9 @@ import socket
 from collections.abc import Callable
 from datetime import timedelta
 
-from balsadb.client.recipes.places import Places
+from balsadb.client.encoding import Word
+from balsadb.client.recipes.leases import Places
 from balsadb.client.recipes.steps import AnyClerk, InSteps, Steps
-from balsadb.client.words import Word
 
 
 class Election(Places[AnyClerk]):

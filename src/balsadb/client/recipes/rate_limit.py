@@ -6,8 +6,8 @@ import os
 from datetime import timedelta
 from typing import Final, NamedTuple
 
+from balsadb.client.encoding import Word
 from balsadb.client.recipes.steps import NOW, AnyClerk, InSteps, Recipe, Steps, key, milliseconds, run
-from balsadb.client.words import Word
 from balsadb.errors import UsageError
 
 _HIT: Final = (

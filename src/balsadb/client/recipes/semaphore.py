@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.client.recipes.places import Places
+from balsadb.client.recipes.leases import Places
 from balsadb.client.recipes.steps import AnyClerk
 
 

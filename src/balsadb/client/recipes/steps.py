@@ -19,9 +19,9 @@ from functools import wraps
 from math import ceil, inf
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, TypeVar, overload
 
-from balsadb.client.commands.words import Value
+from balsadb.client.commands.conversions import Value
+from balsadb.client.encoding import Word, to_bytes
 from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.words import Word, to_bytes
 from balsadb.errors import ClientError, UsageError
 
 if TYPE_CHECKING:

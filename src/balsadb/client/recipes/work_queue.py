@@ -13,7 +13,8 @@ from datetime import timedelta
 from typing import Final, Generic
 from weakref import ref
 
-from balsadb.client.commands.words import Value
+from balsadb.client.commands.conversions import Value
+from balsadb.client.encoding import Word, to_bytes
 from balsadb.client.front import Text
 from balsadb.client.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.renewal import renew
@@ -30,7 +31,6 @@ from balsadb.client.recipes.steps import (
     run,
     until,
 )
-from balsadb.client.words import Word, to_bytes
 from balsadb.errors import LeaseLost, UsageError
 
 # The keys of a queue: a sorted set of jobs by the time from which they may be taken; a hash with what they

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.batch import EXEC, ONCE
 from balsadb.kv.command import Command, Handler, Kind, Subcommand
+from balsadb.kv.command_record import ONCE_WORDS, Note
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.keyspace import Keyspace
@@ -16,7 +17,6 @@ from balsadb.kv.limits import (
     SESSION_TTL_MS_MAX,
     SESSION_TTL_MS_MIN,
 )
-from balsadb.kv.note import ONCE_WORDS, Note
 from balsadb.kv.refusals import (
     BAD_NONCE,
     BAD_SEQUENCE,

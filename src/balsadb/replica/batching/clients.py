@@ -19,7 +19,7 @@ from typing import Final
 
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import Lane, Request
+from balsadb.replica.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
 """Once this many tenths of the expected commands have arrived, the first look without a new one ends the
@@ -57,10 +57,10 @@ class ClientBatching:
         self._regular = True
         """True when most of the clients that were watched before came back at once."""
 
-    def came(self, lane: Lane) -> None:
+    def came(self, order: ConnectionOrder) -> None:
         """Note that a connection has sent a write."""
-        if lane.answered == self._watched:
-            lane.answered = 0
+        if order.answered == self._watched:
+            order.answered = 0
             self._back += 1
 
     def answered(
@@ -81,8 +81,8 @@ class ClientBatching:
             self._regular = self._back >= BACK_SHARE * self._clients
             self._watched, self._newest, self._clients, self._back = batch, newest, 0, 0
             for request in requests:
-                if request.lane.answered != batch:
-                    request.lane.answered = batch
+                if request.order.answered != batch:
+                    request.order.answered = batch
                     self._clients += 1
         patience_ms = max(self._options.return_ms_max, PATIENCE * took_ms)
         self._until_ms, self._since_ms = now_ms + min(patience_ms, self._options.collect_ms_max), now_ms

@@ -9,7 +9,7 @@ from balsadb.replica.batching.clients import ClientBatching
 from balsadb.replica.batching.nodes import NodeBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import Lane, Request
+from balsadb.replica.request import ConnectionOrder, Request
 
 LONE_REQUESTS: Final = 2
 """Two clients alone don't wait for each other's batches: taking turns, each would be half as fast."""
@@ -46,9 +46,9 @@ class WriteBatching:
             return Wait.BRIEFLY
         return Wait.NOT
 
-    def came(self, lane: Lane) -> None:
+    def came(self, order: ConnectionOrder) -> None:
         """Note that a connection has sent a write."""
-        self._clients.came(lane)
+        self._clients.came(order)
 
     def left(self, now_ms: int) -> None:
         """Note that a batch has left."""

@@ -7,10 +7,10 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
-from balsadb.kv.note import ONCE_WORDS
+from balsadb.kv.command_record import ONCE_WORDS
 from balsadb.kv.reply import Refusal, Reply, Several
 from balsadb.kv.table import COMMANDS, Command, Kind, lookup
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.client_state import ClientState, Interest
 from balsadb.server.clients.commands.connection import Login
@@ -173,21 +173,21 @@ class CommandGroup:
         if self.block is not None:
             self.block = [sign + argv for argv in self.block]
 
-    def request(self, lane: Lane, readonly: bool) -> Request:
+    def request(self, order: ConnectionOrder, readonly: bool) -> Request:
         """Make the request for the replica. Only called with `answers` > 0."""
         if self.change is not None:
             kind = RequestKind.COPIES if self.waits else RequestKind.CHANGE
-            request = Request(lane, kind, [self.change], (), 1, self.size)
+            request = Request(order, kind, [self.change], (), 1, self.size)
             request.waits = self.waits
             return request
         if self.writes:
-            request = Request(lane, RequestKind.WRITE, self.writes, self.reads, self.answers, self.size)
+            request = Request(order, RequestKind.WRITE, self.writes, self.reads, self.answers, self.size)
             request.asker, request.waits, request.scripts = self.asker, self.waits, self.scripts
             return request
         kind = RequestKind.STALE_READ if readonly else _ASK
         if self.block is not None:
-            return Request(lane, kind, self.block, (), 1, self.size, transaction=True)
-        request = Request(lane, kind, [argv for _, argv in self.reads], (), self.answers, self.size)
+            return Request(order, kind, self.block, (), 1, self.size, transaction=True)
+        request = Request(order, kind, [argv for _, argv in self.reads], (), self.answers, self.size)
         request.costly, request.waits, request.scripts = self.costly, self.waits, self.scripts
         return request
 

@@ -11,7 +11,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final, cast
 
 from balsadb.kv.reply import Refusal
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.authentication import change_users, log_in
@@ -81,7 +81,7 @@ class ClientConnection:
         "_eof",
         "_gathered",
         "_given",
-        "_lane",
+        "_order",
         "_late",
         "_listener",
         "_parser",
@@ -103,7 +103,7 @@ class ClientConnection:
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
         self._parser = CommandParser()
-        self._lane = Lane(self)
+        self._order = ConnectionOrder(self)
         self._replies = ReplyQueue(listener.counts)
         self._attempt: Attempt | None = None
         """The log-in that was last begun."""
@@ -176,7 +176,7 @@ class ClientConnection:
     @property
     def written(self) -> int:
         """Log index of the newest write of the client that was answered; 0 for none."""
-        return self._lane.written
+        return self._order.written
 
     def unblock(self, refusal: Refusal | None = None) -> bool:
         """End the wait of the command under way, if it is one that waits; tell whether it was."""
@@ -204,9 +204,9 @@ class ClientConnection:
         self._todo.clear()
         self._late.clear()
         self._unread = 0
-        # The connection and its lane know each other, so this object would stay until the next collection of
-        # garbage. Requests under way keep the lane, and find their way here by it.
-        self._lane = Lane()
+        # The connection and its order know each other, so this object would stay until the next collection of
+        # garbage. Requests under way keep the order, and find their way here by it.
+        self._order = ConnectionOrder()
         self._parser = CommandParser()  # what it has buffered goes now
         self._dispatcher = Dispatcher(self.state, self._listener.view, self._listener.counts)
         self._sort = self._dispatcher.sort
@@ -337,7 +337,7 @@ class ClientConnection:
             or (bool(self._todo) and not self._gathered)
             or self._replies.awaited is not None
             or pending > (COMMANDS_AHEAD_MAX if self._behind else UNANSWERED_COMMANDS_MAX)
-            or self._lane.held_bytes + self._gathered > UNANSWERED_BYTES_MAX
+            or self._order.held_bytes + self._gathered > UNANSWERED_BYTES_MAX
         )
 
     @property
@@ -445,7 +445,7 @@ class ClientConnection:
         self.state.last_command_ms = listener.wall_ms
         literals = group.literals
         if group.answers:
-            request = group.request(self._lane, group.readonly)
+            request = group.request(self._order, group.readonly)
             request.tracker, request.leaving = group.tracker, self._eof
             if literals:
                 first = 0
@@ -458,7 +458,7 @@ class ClientConnection:
                 replies.awaited = request, group.then
             replies.items.append(request)
             replies.unanswered += group.answers
-            if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._lane.held_bytes > UNANSWERED_BYTES_MAX:
+            if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._order.held_bytes > UNANSWERED_BYTES_MAX:
                 self._throttle()
             listener.submit(request)
         elif literals:
@@ -486,7 +486,7 @@ class ClientConnection:
         """Have a password checked. What follows waits; that which was not read waits in the kernel."""
         logins = self._listener.logins
         assert logins is not None
-        request = Request(self._lane, RequestKind.READ, [login.argv], [], 1, 0)
+        request = Request(self._order, RequestKind.READ, [login.argv], [], 1, 0)
         request.context = None if silent else self.state.resp3
         self._wait_for(request)
         self._attempt = log_in(self, self._listener, logins, request, login)
@@ -494,7 +494,7 @@ class ClientConnection:
     def _change_users(self, group: CommandGroup, argv: list[bytes]) -> None:
         logins = self._listener.logins
         assert logins is not None
-        request = Request(self._lane, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
+        request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
         request.context = None if group.silent else group.resp3
         # Named even if it is `default`, so that nodes that know no users stop here (`kv.batch`).
         request.asker = group.asker or (DEFAULT, 0, 0)
@@ -621,7 +621,7 @@ class ClientConnection:
             ready = (
                 not (self._todo or self._late.length or self._logged_out)
                 and self._replies.unanswered <= UNANSWERED_COMMANDS_MAX // 2
-                and self._lane.held_bytes <= UNANSWERED_BYTES_MAX // 2
+                and self._order.held_bytes <= UNANSWERED_BYTES_MAX // 2
             )
         if not ready:
             return

@@ -27,8 +27,8 @@ from balsadb.server.clients.commands.client_state import ClientState, Interest, 
 from balsadb.server.clients.commands.config import events_of
 from balsadb.server.clients.commands.connection import Login, read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING
+from balsadb.server.clients.commands.texts import unknown_command, word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import unknown_command, word
 from balsadb.server.clients.transaction import Transactions
 from balsadb.server.observability.telemetry import UNKNOWN_COMMAND, CommandCounts
 from balsadb.server.security.passwords import DEFAULT

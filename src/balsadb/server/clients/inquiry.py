@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.reply import Refusal
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 
 class Inquiry:
@@ -21,7 +21,7 @@ class Inquiry:
     def __init__(self, done: Callable[[Refusal | None], None]) -> None:
         self._done = done
         self.marked = False
-        self.request = Request(Lane(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0)
+        self.request = Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0)
 
     def flush(self) -> None:
         """Take the answer, at the end of the turn that gave it."""

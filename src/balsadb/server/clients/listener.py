@@ -255,7 +255,7 @@ class Listener:
         if not (self.pause.active and self.pause.takes(request)):
             self._replica.submit(request, now_ms)
         if self._replica.requests.held_bytes > HELD_BYTES_HIGH:  # as `Scheduler.overloaded`, without a call
-            connection: ClientConnection = request.lane.owner
+            connection: ClientConnection = request.order.owner
             connection.throttle()
             self.scheduler.go_on_later(connection)
         self._driver.wake()
@@ -362,7 +362,7 @@ class Listener:
         if self.tracking.clients:
             self.tracking.remember(requests)
         for request in requests:
-            connection: ClientConnection = request.lane.owner
+            connection: ClientConnection = request.order.owner
             if not connection.marked:
                 connection.marked = True
                 marked.append(connection)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 _DATA: Final = frozenset({RequestKind.READ, RequestKind.STALE_READ, RequestKind.WRITE})
 
@@ -18,7 +18,7 @@ class Pause:
         self._until_ms = 0
         self._kinds: frozenset[RequestKind] = frozenset()
         self._held: list[Request] = []
-        self._lanes: set[Lane] = set()
+        self._orders: set[ConnectionOrder] = set()
         """Connections with held requests: what follows those waits, too."""
         self.active = False
 
@@ -32,11 +32,11 @@ class Pause:
         """Let go on what was held back."""
         self.active, self._until_ms = False, 0
         held, self._held = self._held, []
-        self._lanes.clear()
+        self._orders.clear()
         for request in held:
-            request.lane.held_bytes -= request.size
+            request.order.held_bytes -= request.size
             self._replica.requests.held_bytes -= request.size
-            if request.lane.owner.transport is not None:  # else its client has gone
+            if request.order.owner.transport is not None:  # else its client has gone
                 self._replica.submit(request)
 
     @property
@@ -46,11 +46,11 @@ class Pause:
 
     def takes(self, request: Request) -> bool:
         """Hold a request back, or tell that it may go on."""
-        lane = request.lane
-        if request.kind not in self._kinds and lane not in self._lanes:
+        order = request.order
+        if request.kind not in self._kinds and order not in self._orders:
             return False
-        self._lanes.add(lane)
+        self._orders.add(order)
         self._held.append(request)
-        lane.held_bytes += request.size  # so that the bounds for unanswered requests hold
+        order.held_bytes += request.size  # so that the bounds for unanswered requests hold
         self._replica.requests.held_bytes += request.size
         return True

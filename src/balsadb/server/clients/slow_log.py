@@ -88,7 +88,7 @@ class SlowLog:
         for request in answered:
             for argv in chain(request.commands, (read for _, read in request.reads)):
                 if id(argv) in givers:
-                    givers[id(argv)] = request.lane.owner.state  # None when the node has asked for itself
+                    givers[id(argv)] = request.order.owner.state  # None when the node has asked for itself
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
             if (giver := givers[id(argv)]) is not None:

@@ -16,8 +16,8 @@ from balsadb.server.clients.command_group import CommandGroup
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.config import events_of
+from balsadb.server.clients.commands.texts import word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import word
 from balsadb.server.observability.telemetry import CommandCounts
 
 # Found once here: to look into an enumeration takes as long as to count a command.

@@ -11,7 +11,7 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action
 
 
-class ConnectionOrder:
+class OrderChecker:
     """Watches one connection."""
 
     def __init__(self, only_appends: bool) -> None:

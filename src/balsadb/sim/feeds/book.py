@@ -11,7 +11,7 @@ from balsadb.kv.observed import Publication
 from balsadb.kv.store import Record
 from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
-from balsadb.sim.feeds.words import DATABASE, FAMILY, FOLLOWED, elements_in
+from balsadb.sim.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, elements_in
 from balsadb.sim.watched import Reference
 
 Shown: TypeAlias = tuple[bytes, bytes | None]

@@ -16,7 +16,7 @@ from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.subscriptions import Kind, Subscriptions
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.feeds.book import Book
-from balsadb.sim.feeds.words import CHANNEL
+from balsadb.sim.feeds.fixtures import CHANNEL
 from balsadb.sim.visitor import Visitor
 
 if TYPE_CHECKING:

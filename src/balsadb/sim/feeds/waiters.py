@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final
 from balsadb.kv.reply import NullArray, Refusal
 from balsadb.kv.users import DEFAULT
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.feeds.book import Book
+from balsadb.sim.feeds.fixtures import DATABASE, GROUP, LISTS, SORTED_SET, STREAM, elements_in
 from balsadb.sim.feeds.sleeper import Sleeper
-from balsadb.sim.feeds.words import DATABASE, GROUP, LISTS, SORTED_SET, STREAM, elements_in
 
 if TYPE_CHECKING:
     from balsadb.sim.server import Server
@@ -95,7 +95,7 @@ class Waiter(Sleeper):
                 self._offer = [b"XADD", STREAM, b"*", b"e"]
             case _:
                 words = [name, *rng.sample(LISTS, 2), seconds]
-        request = Request(Lane(self), RequestKind.WRITE, [words], (), 1, sum(map(len, words)))
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, [words], (), 1, sum(map(len, words)))
         request.asker, request.waits = (DEFAULT, 0, DATABASE), True
         return request
 

@@ -15,12 +15,12 @@ from balsadb.kv.history import HISTORY_BYTES_MAX
 from balsadb.kv.reply import Refusal, Status
 from balsadb.kv.users import DEFAULT
 from balsadb.raft.types import Index
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.feeds.book import Book, Contents
+from balsadb.sim.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, SCRIPT
 from balsadb.sim.feeds.sleeper import Sleeper
-from balsadb.sim.feeds.words import DATABASE, FAMILY, FOLLOWED, SCRIPT
 from balsadb.sim.watched import WatchedMachine
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ class Watcher(Sleeper):
         if self._revision is not None:
             words[1:1] = [b"BLOCK", b"%d" % self._rng.choice(TIMES_MS)]
         sign = [ASKED, DEFAULT, b"0", b"%d" % DATABASE]
-        request = Request(Lane(self), RequestKind.READ, [sign + words], (), 1, 0)
+        request = Request(ConnectionOrder(self), RequestKind.READ, [sign + words], (), 1, 0)
         request.waits = True
         return request
 

@@ -11,12 +11,10 @@ from typing import TYPE_CHECKING, Final
 from balsadb.kv.batch import EXEC
 from balsadb.kv.reply import NullArray, Receipt, Refusal
 from balsadb.kv.users import DEFAULT
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.feeds.book import Book
-from balsadb.sim.feeds.listeners import Listeners
-from balsadb.sim.feeds.sleeper import Sleeper
-from balsadb.sim.feeds.words import (
+from balsadb.sim.feeds.fixtures import (
     CHANNEL,
     DATABASE,
     FAMILY,
@@ -28,6 +26,8 @@ from balsadb.sim.feeds.words import (
     STREAM,
     name_element,
 )
+from balsadb.sim.feeds.listeners import Listeners
+from balsadb.sim.feeds.sleeper import Sleeper
 from balsadb.sim.visitor import Visitor
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ class Writer(Visitor):
         return rng.choice(choices)()
 
     def _request(self, commands: list[Command], answers: int = 0) -> Request:
-        request = Request(Lane(self), RequestKind.WRITE, commands, (), answers or len(commands), 0)
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), answers or len(commands), 0)
         request.asker = DEFAULT, 0, DATABASE
         return request
 

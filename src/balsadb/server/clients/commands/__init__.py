@@ -33,8 +33,8 @@ from balsadb.server.clients.commands.raft import RAFT
 from balsadb.server.clients.commands.sentinel import SENTINEL
 from balsadb.server.clients.commands.slow import LATENCY, SLOWLOG
 from balsadb.server.clients.commands.subcommands import Handler
+from balsadb.server.clients.commands.texts import word
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.commands.words import word
 
 __all__ = ["HANDLERS", "ClientState", "NodeStatus", "NodeView", "run"]
 

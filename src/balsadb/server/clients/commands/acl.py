@@ -12,8 +12,8 @@ from balsadb.kv.rights import CATEGORIES, commands_of
 from balsadb.kv.table import COMMANDS
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family, fits
+from balsadb.server.clients.commands.texts import shown, word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import shown, word
 
 CHANGES: Final = frozenset({b"SETUSER", b"DELUSER"})
 """Subcommands that change the users."""

@@ -12,9 +12,9 @@ from balsadb.kv.reply import OK, Refusal, Reply, Text
 from balsadb.kv.table import lookup
 from balsadb.server.clients.commands.client_state import ClientState, Mode
 from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.texts import is_plain, shown, word
 from balsadb.server.clients.commands.tracking import caching, get_redirection, tracking, tracking_info
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import is_plain, shown, word
 
 NAME_BYTES_MAX: Final = 1024
 """Names are kept as long as the connection lives, so they have a bound."""

@@ -14,9 +14,9 @@ from balsadb.kv.slots import key_slot
 from balsadb.raft.types import NOBODY
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.texts import shown
 from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.commands.words import shown
 
 SCANNED_KEYS_MAX: Final = 65_536
 """Keys are not sorted by slot, so counting those of one slot means looking at all: 20 ms for this many."""

@@ -12,8 +12,8 @@ from balsadb.kv.table import COMMANDS, Command, Subcommand, lookup
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.glob import matches
 from balsadb.server.clients.commands.subcommands import Family, full_name
+from balsadb.server.clients.commands.texts import WORD_BYTES_MAX, word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import WORD_BYTES_MAX, word
 
 NAMES_MAX: Final = 1024
 """Names in one COMMAND INFO or DOCS. Each asks for a description, far longer than the name."""

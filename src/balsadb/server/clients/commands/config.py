@@ -18,9 +18,9 @@ from balsadb.kv.reply import OK, Mapping, Refusal, Reply
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.glob import is_literal, matches
 from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.texts import WORD_BYTES_MAX, shown
 from balsadb.server.clients.commands.topology import split_address
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import WORD_BYTES_MAX, shown
 from balsadb.server.clients.settings import (
     ALIASES,
     SLOW_COMMANDS,

@@ -10,9 +10,9 @@ from balsadb.kv.refusals import SYNTAX_ERROR, Refused, wrong_arity
 from balsadb.kv.reply import OK, Mapping, Refusal, Reply
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
 from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.server.clients.commands.texts import PONG, shown, word
 from balsadb.server.clients.commands.topology import head
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.commands.words import PONG, shown, word
 
 REDIS_VERSION: Final = b"7.4.1"
 """The version of Redis whose commands and words this server follows; clients switch features by it."""

@@ -14,9 +14,9 @@ from balsadb.kv.reply import Reply, Text
 from balsadb.raft.types import NOBODY, NodeId
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
+from balsadb.server.clients.commands.texts import word
 from balsadb.server.clients.commands.topology import Site, head, sites, split_address
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.commands.words import word
 from balsadb.version import __version__
 
 Fields: TypeAlias = list[tuple[str, str | int]]

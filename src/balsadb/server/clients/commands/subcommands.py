@@ -13,8 +13,8 @@ from balsadb.kv.refusals import wrong_arity
 from balsadb.kv.reply import Refusal, Reply, Status
 from balsadb.kv.table import COMMANDS, Subcommand
 from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.server.clients.commands.texts import shown, word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import shown, word
 
 Handler: TypeAlias = Callable[[ClientState, NodeView, list[bytes]], Reply]
 """Answers one command. Never raises, whatever the arguments; may change the client's state."""

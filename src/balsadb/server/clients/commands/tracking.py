@@ -9,8 +9,8 @@ from balsadb.kv.commands.numbers import integer
 from balsadb.kv.refusals import NOT_AN_INTEGER, SYNTAX_ERROR, Refused
 from balsadb.kv.reply import OK, Distinct, Mapping, Refusal, Reply
 from balsadb.server.clients.commands.client_state import ClientState, Interest, Mode
+from balsadb.server.clients.commands.texts import shown, word
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.commands.words import shown, word
 
 PREFIXES_MAX: Final = 64
 """Prefixes of one client: each changed key is compared with all."""

@@ -3,7 +3,7 @@
 import pytest
 
 from balsadb.client.call import Kind
-from balsadb.client.words import (
+from balsadb.client.encoding import (
     ARGUMENT_BYTES_MAX,
     ARGUMENTS_MAX,
     COMMAND_BYTES_MAX,

@@ -17,6 +17,7 @@ from datetime import timedelta
 from typing import Final
 from weakref import ref
 
+from balsadb.client.encoding import Word
 from balsadb.client.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.renewal import renew
 from balsadb.client.recipes.steps import (
@@ -32,7 +33,6 @@ from balsadb.client.recipes.steps import (
     run,
     until,
 )
-from balsadb.client.words import Word
 from balsadb.errors import ClientError, LeaseLost, UsageError
 
 _ACQUIRE: Final = """

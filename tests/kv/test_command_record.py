@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from balsadb.kv.batch import encode_batch
-from balsadb.kv.note import (
+from balsadb.kv.command_record import (
     ENTRIES_BYTES_MAX,
     ENTRIES_MAX,
     ENTRY_NOTES_MAX,

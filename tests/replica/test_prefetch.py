@@ -8,13 +8,13 @@ from balsadb.kv import deadlines, expiry, machine
 from balsadb.kv.memory import MemoryBase
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
-from balsadb.replica.request import Lane, Request, RequestKind
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig, write_of
 
 
-def read_of(*keys: str, lane: Lane | None = None) -> Request:
+def read_of(*keys: str, order: ConnectionOrder | None = None) -> Request:
     commands = [[b"GET", key.encode()] for key in keys]
-    return Request(lane or Lane(), RequestKind.READ, commands, [], len(keys), 1)
+    return Request(order or ConnectionOrder(), RequestKind.READ, commands, [], len(keys), 1)
 
 
 @pytest.fixture
@@ -51,29 +51,29 @@ def test_a_read_of_a_cold_key_waits_for_it(rig):
 
 
 def test_reads_keep_their_order_however_cold_they_are(rig):
-    lane = Lane()
-    cold, other = read_of("a", lane=lane), read_of("b", lane=lane)
+    order = ConnectionOrder()
+    cold, other = read_of("a", order=order), read_of("b", order=order)
     rig.replica.submit(cold)
     rig.turn()
     rig.replica.submit(other)
     rig.turn()
     assert rig.finished == []
     answer(rig)
-    while rig.warm:
+    while rig.prefetches:
         answer(rig)
     assert rig.finished == [cold, other]
 
 
 def test_a_read_of_what_is_in_memory_does_not_overtake_a_cold_one(rig):
-    rig.submit_blindly("warm")
-    cold, warm = read_of("a"), read_of("warm")
+    rig.submit_blindly("cached")
+    cold, cached = read_of("a"), read_of("cached")
     rig.finished.clear()
-    for request in (cold, warm):
+    for request in (cold, cached):
         rig.replica.submit(request)
     rig.turn()
     assert rig.finished == []
     answer(rig)
-    assert rig.finished == [cold, warm]
+    assert rig.finished == [cold, cached]
 
 
 def test_an_entry_waits_for_the_keys_that_it_looks_at_and_those_behind_it_wait_too(rig):
@@ -83,7 +83,7 @@ def test_an_entry_waits_for_the_keys_that_it_looks_at_and_those_behind_it_wait_t
     rig.replica.submit(second)
     rig.turn()
     assert rig.finished == []
-    while rig.warm:
+    while rig.prefetches:
         answer(rig)
     assert [request.replies for request in (first, second)] == [[2], [1]]
 
@@ -105,7 +105,7 @@ def test_what_collected_at_a_follower_leaves_in_the_turn_in_which_a_payload_on_c
 
 def test_what_is_overwritten_without_a_look_is_not_read_first(rig):
     rig.submit_blindly("a")
-    assert rig.warm == []
+    assert rig.prefetches == []
     assert len(rig.finished) == 1
 
 
@@ -113,9 +113,9 @@ def test_keys_of_another_state_are_not_taken(rig):
     """The state was replaced while they were read."""
     rig.replica.submit(read_of("a"))
     rig.turn()
-    warm = rig.warm.pop()
+    prefetch = rig.prefetches.pop()
     rig.replica._executor.prefetcher.begin_anew()
-    rig.replica.prefetched(warm, [(b"of another state", 1, 0)])
+    rig.replica.prefetched(prefetch, [(b"of another state", 1, 0)])
     assert rig.machine.store.get(b"a")[0] == b"v"
 
 
@@ -132,12 +132,12 @@ def few_hints(monkeypatch):
 
 
 def command(*words: bytes, kind: RequestKind = RequestKind.WRITE) -> Request:
-    return Request(Lane(), kind, [list(words)], [], 1, 1)
+    return Request(ConnectionOrder(), kind, [list(words)], [], 1, 1)
 
 
 def settle(rig: Rig) -> None:
     """Have everything read that is wanted."""
-    while rig.warm:
+    while rig.prefetches:
         answer(rig)
 
 
@@ -209,7 +209,7 @@ def test_a_scan_has_its_keys_brought_closer_and_then_merges_what_is_newer(rig):
     rig.replica.submit(scan)
     rig.turn()
     assert scan.replies is None
-    assert rig.warm[0].slices == ((b"", 512),)
+    assert rig.prefetches[0].slices == ((b"", 512),)
     answer(rig)
     assert scan.replies == [[b"0", [b"a", b"b", b"bb", b"c"]]]
 

@@ -1,4 +1,4 @@
-"""Handing what RocksDB merges to the disk bit by bit, while it grows.
+"""Writeback: giving what RocksDB merges to the disk bit by bit, while it grows.
 
 The log's syncs wait behind whatever else the disk has to write. RocksDB leaves a merged file to the system
 until it is whole, 8 MiB, and syncs it then; its own setting against that (`bytes_per_sync`) has no effect in
@@ -35,7 +35,7 @@ def sync_file_range() -> Callable[[int, int, int, int], int] | None:
     return call
 
 
-class Handing:
+class Writeback:
     """A thread that hands new files of a directory to the disk while they are written."""
 
     def __init__(self, directory: str, suffix: str, is_merging: Callable[[], bool]) -> None:
@@ -49,7 +49,7 @@ class Handing:
         self._known: set[str] = set()
         self._new_names()
         self._asked = threading.Semaphore()  # a merging may go on where the last process ended
-        self._thread = threading.Thread(target=self._run, name="handing", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="writeback", daemon=True)
         self._thread.start()
 
     def look(self) -> None:

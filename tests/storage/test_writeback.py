@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.storage import handing
-from balsadb.storage.handing import FOLLOWED_MAX, HANDED_BYTES, Handing
+from balsadb.storage import writeback
+from balsadb.storage.writeback import FOLLOWED_MAX, HANDED_BYTES, Writeback
 
 
 class Merging:
     """A writer of files, and what of them was handed over: name, first byte, length."""
 
-    follower: Handing
+    follower: Writeback
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -48,8 +48,8 @@ class Merging:
 def merging(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Merging]:
     merging = Merging(tmp_path)
     merging.write("before.sst", HANDED_BYTES)
-    monkeypatch.setattr(handing, "sync_file_range", lambda: merging.hand_over)
-    merging.follower = Handing(str(tmp_path), ".sst", merging.goes_on.is_set)
+    monkeypatch.setattr(writeback, "sync_file_range", lambda: merging.hand_over)
+    merging.follower = Writeback(str(tmp_path), ".sst", merging.goes_on.is_set)
     merging.goes_on.set()
     merging.follower.look()
     yield merging
@@ -113,11 +113,11 @@ def test_a_file_that_vanishes_is_no_reason_to_end(
     until(lambda: bool(merging.handed))
 
 
-@pytest.mark.skipif(handing.sync_file_range() is None, reason="needs Linux")
+@pytest.mark.skipif(writeback.sync_file_range() is None, reason="needs Linux")
 def test_the_system_takes_what_is_handed_over(tmp_path: Path) -> None:
-    call = handing.sync_file_range()
+    call = writeback.sync_file_range()
     assert call is not None
     with open(tmp_path / "file", "wb") as file:
         file.write(bytes(HANDED_BYTES))
         file.flush()
-        assert call(file.fileno(), 0, HANDED_BYTES, handing.WRITE) == 0
+        assert call(file.fileno(), 0, HANDED_BYTES, writeback.WRITE) == 0

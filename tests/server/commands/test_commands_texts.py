@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.server.clients.commands.glob import PATTERN_BYTES_MAX, is_literal, matches
-from balsadb.server.clients.commands.words import is_plain, shown, word
+from balsadb.server.clients.commands.texts import is_plain, shown, word
 
 
 @given(st.binary(max_size=300))
