@@ -31,7 +31,7 @@ from balsadb.raft.messages import (
 from balsadb.raft.progress import Pace
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.roles import Candidate, Follower, Leader
-from balsadb.raft.types import NOBODY, Configuration, Entry, EntryKind, HardState, Index, Term
+from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, HardState, Index, Term
 
 
 def configuration_text(configuration: Configuration) -> str:
@@ -160,9 +160,9 @@ def role_text(server: Server) -> str:
     state = core.state
     text = f"{server.id} {state.role.value} t{core.term}"
     if isinstance(state, Follower):
-        text += f", leader {state.leader}" if state.leader != NOBODY else ", no leader"
-    if isinstance(state, Follower | Candidate) or core.vote != NOBODY:
-        text += f", vote {core.vote}" if core.vote != NOBODY else ", no vote"
+        text += f", leader {state.leader}" if state.leader != NO_NODE else ", no leader"
+    if isinstance(state, Follower | Candidate) or core.vote != NO_NODE:
+        text += f", vote {core.vote}" if core.vote != NO_NODE else ", no vote"
     return text
 
 

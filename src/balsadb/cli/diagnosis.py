@@ -139,7 +139,7 @@ def diagnose(answers: Sequence[Answer]) -> list[Finding]:
     """Return what is the matter, the worst first."""
     cluster = Cluster(answers)
     if not cluster.nodes:
-        return [_nobody(answers)]
+        return [_no_server_answers(answers)]
     ids = {str(a.facts["cluster_id"]) for a in answers if a.facts and a.facts.get("cluster_id")}
     if len(ids) > 1:
         return [_mixed(answers)]
@@ -147,7 +147,7 @@ def diagnose(answers: Sequence[Answer]) -> list[Finding]:
     return sorted(findings, key=lambda finding: -finding.severity)
 
 
-def _nobody(answers: Sequence[Answer]) -> Finding:
+def _no_server_answers(answers: Sequence[Answer]) -> Finding:
     reasons = "; ".join(f"{answer.address}: {answer.error}" for answer in answers)
     remedy = "Start the servers, or say with --servers where they are."
     return Finding(Severity.BROKEN, f"no server answers ({reasons})", remedy)

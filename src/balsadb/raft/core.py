@@ -19,7 +19,7 @@ from balsadb.raft.options import Options, Recovered
 from balsadb.raft.quorum import Halves, halves_of
 from balsadb.raft.ready import Fetch, LogStart, ReadState
 from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate
-from balsadb.raft.types import NOBODY, Configuration, Entry, EntryKind, Index, Millis, NodeId, Term
+from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, Millis, NodeId, Term
 
 RoleState: TypeAlias = Follower | PreCandidate | Candidate | Leader
 
@@ -99,7 +99,7 @@ class Core:
         # But a living leader has time to send a heartbeat, and a cluster that was recovered without this node
         # has time to refuse it (rule M4).
         patience = options.election_ticks // 2 + self.short_ticks()
-        self.state: RoleState = Follower(NOBODY, self.log.commit_index, patience, options.election_ticks)
+        self.state: RoleState = Follower(NO_NODE, self.log.commit_index, patience, options.election_ticks)
         self.adopt_configuration()
 
     # ------------------------------------------------------------------- small

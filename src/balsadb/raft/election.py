@@ -15,7 +15,7 @@ from balsadb.raft.messages import VoteRequest, VoteResponse
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate
 from balsadb.raft.transitions import become_candidate, become_follower, become_leader, become_pre_candidate
-from balsadb.raft.types import NOBODY, EntryKind, NodeId, Term
+from balsadb.raft.types import NO_NODE, EntryKind, NodeId, Term
 
 # ------------------------------------------------------------------------- time
 
@@ -30,8 +30,8 @@ def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
         campaign(core, state.hurry_until)
     else:
         state.elapsed = 0
-        if isinstance(state, Follower) and state.leader != NOBODY:
-            become_follower(core, core.term, NOBODY)  # it forgets the leader and does not campaign
+        if isinstance(state, Follower) and state.leader != NO_NODE:
+            become_follower(core, core.term, NO_NODE)  # it forgets the leader and does not campaign
 
 
 def leader_lost(core: Core, follower: Follower) -> None:
@@ -40,17 +40,17 @@ def leader_lost(core: Core, follower: Follower) -> None:
     A node that still hears the leader refuses the pre-vote, so a single cut link disturbs nothing.
     """
     if core.may_campaign():
-        hurried = become_follower(core, core.term, NOBODY, core.now + core.options.election_ticks)
+        hurried = become_follower(core, core.term, NO_NODE, core.now + core.options.election_ticks)
         hurried.deadline = core.short_ticks()
     else:
-        become_follower(core, core.term, NOBODY)
+        become_follower(core, core.term, NO_NODE)
 
 
 def hears_leader(core: Core) -> bool:
     """Tell whether a live leader was heard within an election timeout, or is this node itself."""
     state = core.state
     if isinstance(state, Follower):
-        return state.leader != NOBODY and state.elapsed < core.options.election_ticks
+        return state.leader != NO_NODE and state.elapsed < core.options.election_ticks
     return isinstance(state, Leader)
 
 
@@ -126,13 +126,13 @@ def handle_vote_request(core: Core, message: VoteRequest) -> None:
         if hears_leader(core) and not message.transfer:
             _refuse(core, message)  # a candidate that does not hear the leader can't depose it
             return
-        become_follower(core, message.term, NOBODY, _hurry_of(core))
+        become_follower(core, message.term, NO_NODE, _hurry_of(core))
     state = core.state
     if (
         message.term < core.term
         or not core.may_grant()
-        or core.vote not in (NOBODY, message.source)  # a candidate or leader voted for itself
-        or state.leader not in (NOBODY, message.source)
+        or core.vote not in (NO_NODE, message.source)  # a candidate or leader voted for itself
+        or state.leader not in (NO_NODE, message.source)
         or not core.log.up_to_date(message.last_index, message.last_term)
     ):
         _refuse(core, message)
@@ -161,7 +161,7 @@ def _handle_pre_vote_request(core: Core, message: VoteRequest) -> None:
         # with the lesser claim steps back; if the other fails, it tries again later.
         theirs = (message.last_term, message.last_index, message.source)
         if theirs > (log.last_term, log.last_index, core.id):
-            follower = become_follower(core, core.term, NOBODY, state.hurry_until)
+            follower = become_follower(core, core.term, NO_NODE, state.hurry_until)
             _hurry(core, follower, 2 * core.options.lost_ticks_max)
 
 
@@ -184,7 +184,7 @@ def handle_vote_response(core: Core, message: VoteResponse) -> None:
             state.votes[message.source] = True
             _count(core, state)
     elif message.term > core.term:
-        follower = become_follower(core, message.term, NOBODY, _hurry_of(core))
+        follower = become_follower(core, message.term, NO_NODE, _hurry_of(core))
         _hurry(core, follower, 0)
     elif message.pre:
         _handle_refusal(core, message.source)

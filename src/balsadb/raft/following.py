@@ -17,7 +17,7 @@ from balsadb.raft.entry import decode_entry, payload_of
 from balsadb.raft.messages import Append, AppendResponse, CommitAdvance, Heartbeat, RoundAck
 from balsadb.raft.roles import Follower, Leader
 from balsadb.raft.transitions import become_follower
-from balsadb.raft.types import NOBODY, Entry, EntryKind, Index, NodeId, Round
+from balsadb.raft.types import NO_NODE, Entry, EntryKind, Index, NodeId, Round
 
 
 def follow(core: Core, source: NodeId) -> Follower:
@@ -180,7 +180,7 @@ def durable_moved(core: Core, follower: Follower) -> None:
 def restored(core: Core, follower: Follower) -> None:
     """Tell the leader of an installed state: it is committed, so it equals the leader's, and durable."""
     follower.verified = min(max(follower.verified, core.log.commit_index), core.log.last_index)
-    follower.ack_due = follower.leader != NOBODY
+    follower.ack_due = follower.leader != NO_NODE
 
 
 def _match(core: Core, follower: Follower) -> Index:

@@ -12,14 +12,14 @@ from balsadb.raft.core import Core
 from balsadb.raft.messages import TimeoutNow
 from balsadb.raft.progress import Pace, Progress
 from balsadb.raft.roles import Follower, Leader
-from balsadb.raft.types import NOBODY, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 
 
 def begin(core: Core, leader: Leader, target: NodeId) -> NodeId:
-    """Begin to hand over to `target`, or with `NOBODY` to the best follower. Return its id, or `NOBODY`."""
-    peer = leader.progress.get(target) if target != NOBODY else _best(core, leader)
-    if peer is None or peer.id not in core.configuration.voters or leader.transfer_to != NOBODY:
-        return NOBODY
+    """Begin to hand over to `target`, or with `NO_NODE` to the best follower. Return its id, or `NO_NODE`."""
+    peer = leader.progress.get(target) if target != NO_NODE else _best(core, leader)
+    if peer is None or peer.id not in core.configuration.voters or leader.transfer_to != NO_NODE:
+        return NO_NODE
     leader.transfer_to = peer.id
     leader.transfer_until = core.now + core.options.election_ticks
     thrifty.begin_race(core, leader)  # the next leader must have everything, and at once
@@ -42,7 +42,7 @@ def go_on(core: Core, leader: Leader) -> None:
     """Send the order as soon as the follower has the whole log. Called once per `ready` of a transfer."""
     peer = leader.progress.get(leader.transfer_to)
     if peer is None:
-        leader.transfer_to = NOBODY
+        leader.transfer_to = NO_NODE
     elif peer.match == core.log.last_index:
         core.outbox.append(TimeoutNow(core.id, peer.id, core.term))
 
@@ -50,7 +50,7 @@ def go_on(core: Core, leader: Leader) -> None:
 def give_up(core: Core, leader: Leader) -> None:
     """Take proposals again when the follower does not lead in time."""
     if core.now >= leader.transfer_until:
-        leader.transfer_to = NOBODY
+        leader.transfer_to = NO_NODE
 
 
 def handle_timeout_now(core: Core, message: TimeoutNow) -> None:

@@ -15,7 +15,7 @@ from balsadb.raft.core import Core
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import halves_of
 from balsadb.raft.roles import Leader, Role
-from balsadb.raft.types import NOBODY
+from balsadb.raft.types import NO_NODE
 
 
 class Observation:
@@ -49,7 +49,7 @@ def check_step(before: Observation, node: Node) -> Observation:
     after = Observation(node)
     if after.term < before.term:
         raise InvariantError(f"term went back from {before.term} to {after.term}")
-    if after.term == before.term and before.vote not in (NOBODY, after.vote):
+    if after.term == before.term and before.vote not in (NO_NODE, after.vote):
         raise InvariantError(f"vote in term {after.term} changed from {before.vote} to {after.vote}")
     for name, old, new in (
         ("commit_index", before.commit_index, after.commit_index),

@@ -27,7 +27,7 @@ from balsadb.raft.messages import ChangeRequest, ChangeResponse, Removed
 from balsadb.raft.replication import append_own
 from balsadb.raft.roles import Follower, Leader
 from balsadb.raft.transitions import become_follower
-from balsadb.raft.types import NOBODY, Configuration, EntryKind, Member, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, EntryKind, Member, NodeId
 
 HANDOVERS_MAX: Final = 2
 """Attempts of a leader that is to leave to hand over before it finishes the change itself."""
@@ -172,7 +172,7 @@ def _begin(core: Core, message: ChangeRequest) -> None:
     leader = core.state
     if not isinstance(leader, Leader):
         raise Denial(Verdict.LATER, "there is no leader at the moment")
-    if leader.transfer_to != NOBODY:
+    if leader.transfer_to != NO_NODE:
         raise Denial(Verdict.LATER, f"leadership is being handed over to node {leader.transfer_to}")
     if message.transfer:
         _hand_over(core, leader, message.successor)
@@ -205,7 +205,7 @@ def _check_settled(core: Core, leader: Leader) -> None:
 def _hand_over(core: Core, leader: Leader, to: NodeId) -> None:
     if to == core.id:
         return
-    if to != NOBODY:
+    if to != NO_NODE:
         peer = leader.progress.get(to)
         if peer is None or to not in core.configuration.voters:
             raise Denial(Verdict.REFUSED, f"node {to} is no voter")
@@ -213,7 +213,7 @@ def _hand_over(core: Core, leader: Leader, to: NodeId) -> None:
             raise Denial(Verdict.REFUSED, f"node {to} has not been heard lately")
     elif not leader.peers:
         raise Denial(Verdict.REFUSED, "there is no other voter")
-    if handover.begin(core, leader, to) == NOBODY:
+    if handover.begin(core, leader, to) == NO_NODE:
         raise Denial(Verdict.LATER, "no voter can take over at the moment")
 
 
@@ -244,7 +244,7 @@ def lacking(core: Core, leader: Leader, voters: Sequence[NodeId], expected: Coll
 def tick(core: Core, leader: Leader) -> None:
     """Take the next step of a change, also of one that a former leader began (rule M2)."""
     configuration = core.configuration
-    if not configuration.changing or leader.transfer_to != NOBODY or core.now % core.options.change_ticks:
+    if not configuration.changing or leader.transfer_to != NO_NODE or core.now % core.options.change_ticks:
         return
     log = core.log
     if log.commit_index < leader.first_index or core.configurations.index > log.commit_index:
@@ -276,7 +276,7 @@ def _caught_up(core: Core, leader: Leader, node: NodeId) -> bool:
 def _finish(core: Core, leader: Leader) -> None:
     if core.id not in core.configuration.voters and leader.handovers < HANDOVERS_MAX:
         leader.handovers += 1
-        if handover.begin(core, leader, NOBODY) != NOBODY:
+        if handover.begin(core, leader, NO_NODE) != NO_NODE:
             return
     _append(core, leader, final(core.configuration))
 
@@ -294,5 +294,5 @@ def _append(core: Core, leader: Leader, new: Configuration) -> None:
 def handle_removed(core: Core, message: Removed) -> None:
     """Fall silent: no campaign, no vote, no service (rules M1, P5)."""
     core.told_removed = True
-    if not isinstance(core.state, Follower) or core.state.leader != NOBODY:
-        become_follower(core, core.term, NOBODY)
+    if not isinstance(core.state, Follower) or core.state.leader != NO_NODE:
+        become_follower(core, core.term, NO_NODE)

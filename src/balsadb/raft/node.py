@@ -38,7 +38,7 @@ from balsadb.raft.options import Options, Recovered
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.roles import Follower, Leader, Role
 from balsadb.raft.transitions import become_follower
-from balsadb.raft.types import NOBODY, Configuration, Entry, EntryKind, Index, Member, Millis, NodeId, Term
+from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, Member, Millis, NodeId, Term
 
 __all__ = ["Node", "Options", "Recovered", "Role"]
 
@@ -90,7 +90,7 @@ class Node:
 
     @property
     def leader(self) -> NodeId:
-        """The leader of the term as far as this node knows, or `NOBODY`."""
+        """The leader of the term as far as this node knows, or `NO_NODE`."""
         return self._core.state.leader
 
     @property
@@ -222,7 +222,7 @@ class Node:
         core.now += 1
         state = core.state
         if isinstance(state, Leader):
-            if state.transfer_to != NOBODY:
+            if state.transfer_to != NO_NODE:
                 handover.give_up(core, state)
             replication.tick(core, state)
             if core.state is state:
@@ -231,7 +231,7 @@ class Node:
         if isinstance(state, Follower):
             if state.reads_sent:
                 reads.retry_requests(core, state)
-            if core.stateless and state.leader != NOBODY and core.now % core.options.state_retry_ticks == 0:
+            if core.stateless and state.leader != NO_NODE and core.now % core.options.state_retry_ticks == 0:
                 base = core.log.base_index
                 core.outbox.append(StateRequest(core.id, state.leader, core.term, base))
         election.tick(core, state)
@@ -267,7 +267,7 @@ class Node:
             return False
         if isinstance(state, Leader):
             return replication.admit(core, state, payload, core.id)
-        if state.leader == NOBODY:
+        if state.leader == NO_NODE:
             return False
         core.outbox.append(Propose(core.id, state.leader, term, (payload,)))
         return True
@@ -276,7 +276,7 @@ class Node:
         """Send payloads that were handed on to the leader of `term` once more, in their order (rule P3)."""
         core = self._core
         state = core.state
-        if term == core.term and not isinstance(state, Leader) and state.leader != NOBODY:
+        if term == core.term and not isinstance(state, Leader) and state.leader != NO_NODE:
             core.outbox.append(Propose(core.id, state.leader, term, tuple(payloads)))
 
     def propose_entry(self, kind: EntryKind, payload: bytes) -> Index | None:
@@ -287,7 +287,7 @@ class Node:
         """
         core = self._core
         leader = core.state
-        if not isinstance(leader, Leader) or leader.transfer_to != NOBODY:
+        if not isinstance(leader, Leader) or leader.transfer_to != NO_NODE:
             return None
         if kind is EntryKind.MEMBERSHIP:
             return replication.propose_membership(core, leader, payload)
@@ -302,14 +302,14 @@ class Node:
         """
         return reads.read_index(self._core, context)
 
-    def transfer_leadership(self, to: NodeId = NOBODY) -> NodeId:
+    def transfer_leadership(self, to: NodeId = NO_NODE) -> NodeId:
         """As leader, hand over to `to`, or to the follower that has most of the log (thesis 3.10).
 
-        Return that follower; `NOBODY` when none can take over or this node does not lead. If the transfer
+        Return that follower; `NO_NODE` when none can take over or this node does not lead. If the transfer
         fails, this node leads on after an election timeout.
         """
         core = self._core
-        return handover.begin(core, core.state, to) if isinstance(core.state, Leader) else NOBODY
+        return handover.begin(core, core.state, to) if isinstance(core.state, Leader) else NO_NODE
 
     def request_change(
         self,
@@ -319,7 +319,7 @@ class Node:
         remove: Sequence[NodeId] = (),
         *,
         transfer: bool = False,
-        successor: NodeId = NOBODY,
+        successor: NodeId = NO_NODE,
     ) -> bool:
         """Ask the leader, wherever it is, for other members or for a handover; `number` names the request.
 
@@ -330,7 +330,7 @@ class Node:
         """
         core = self._core
         leader = core.state.leader
-        if leader == NOBODY:
+        if leader == NO_NODE:
             return False
         message = ChangeRequest(
             core.id, leader, core.term, number, based_on, tuple(add), tuple(remove), transfer, successor
@@ -347,7 +347,7 @@ class Node:
         state = core.state
         if isinstance(state, Leader):
             replication.peer_changed(state, peer)
-        elif isinstance(state, Follower) and peer == state.leader != NOBODY:
+        elif isinstance(state, Follower) and peer == state.leader != NO_NODE:
             election.leader_lost(core, state)
 
     def peer_up(self, peer: NodeId) -> None:
@@ -399,11 +399,11 @@ class Node:
         if term > core.term:
             # It was not on disk yet when the process ended that refused entries in that term. No log may hold
             # a later term than its node.
-            become_follower(core, term, NOBODY)
+            become_follower(core, term, NO_NODE)
         elif self._contradicts_leader(index, term):
             # The leader of this term wrote something else there, so the state was committed in a later one,
             # which this node has not heard of yet. What the leader counts as durable here is about to go.
-            become_follower(core, core.term + 1, NOBODY)
+            become_follower(core, core.term + 1, NO_NODE)
         core.restore(index, term, time_ms, configuration)
         if isinstance(core.state, Follower):
             following.restored(core, core.state)
@@ -460,7 +460,7 @@ class Node:
         if isinstance(state, Leader):
             if state.dirty:
                 replication.flush(core, state)
-                if state.transfer_to != NOBODY:
+                if state.transfer_to != NO_NODE:
                     handover.go_on(core, state)
         elif isinstance(state, Follower) and following.owes(state) and core.may_acknowledge():
             following.flush(core, state)
@@ -500,7 +500,7 @@ def _reconcile_term(core: Core, message: Message) -> bool:
     if message.term > core.term:
         # Only a leader sends these; its quorum entered the term long ago.
         leads = kind is Append or kind is Heartbeat or kind is CommitAdvance
-        become_follower(core, message.term, message.source if leads else NOBODY)
+        become_follower(core, message.term, message.source if leads else NO_NODE)
         return True
     if kind is Append or kind is Heartbeat:
         # A leader of the past learns here that its time is over and steps down. Without this answer a node in

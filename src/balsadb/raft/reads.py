@@ -15,7 +15,7 @@ from balsadb.raft.messages import ReadIndexRequest, ReadIndexResponse
 from balsadb.raft.quorum import agreed_number, is_quorum, is_quorum_of
 from balsadb.raft.ready import ReadState
 from balsadb.raft.roles import Follower, Leader, PendingRead
-from balsadb.raft.types import NOBODY, NodeId, Round
+from balsadb.raft.types import NO_NODE, NodeId, Round
 
 
 def waiting_contexts(core: Core) -> list[int]:
@@ -35,7 +35,7 @@ def read_index(core: Core, context: int) -> bool:
     state = core.state
     if isinstance(state, Leader):
         return _arrive(core, state, PendingRead(core.id, core.boot, context, _fixed_index(core, state)))
-    if not isinstance(state, Follower) or state.leader == NOBODY:
+    if not isinstance(state, Follower) or state.leader == NO_NODE:
         return False
     if len(state.reads_unsent) + sum(len(c) for _, c in state.reads_sent.values()) >= core.options.reads_max:
         return False

@@ -30,7 +30,7 @@ from balsadb.raft.quorum import agreed_number, is_quorum
 from balsadb.raft.ready import Fetch
 from balsadb.raft.roles import Leader
 from balsadb.raft.transitions import become_follower
-from balsadb.raft.types import NOBODY, Configuration, Entry, EntryKind, Index, Millis, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, Millis, NodeId
 
 # -------------------------------------------------------------------- proposals
 
@@ -50,7 +50,7 @@ def append_own(core: Core, leader: Leader, kind: EntryKind, payload: bytes) -> E
 
 def admit(core: Core, leader: Leader, payload: bytes, source: NodeId) -> bool:
     """Append a proposal unless the bound on uncommitted bytes is reached (rule B1)."""
-    if leader.transfer_to != NOBODY:
+    if leader.transfer_to != NO_NODE:
         return False  # the log must stand still until the next leader has all of it
     outstanding = leader.outstanding_bytes
     if outstanding and outstanding + len(payload) > core.options.uncommitted_bytes_max:
@@ -115,7 +115,7 @@ def tick(core: Core, leader: Leader) -> None:
 
     if not is_quorum(core.halves, live):
         # Another node may lead by now, so this one must not acknowledge anything.
-        become_follower(core, core.term, NOBODY)
+        become_follower(core, core.term, NO_NODE)
         return
     leader.clock.steer(_true_offset(core, leader), core.steady_ms)
     thrifty.begin_race(core, leader)
@@ -400,7 +400,7 @@ def _leave_office(core: Core, leader: Leader) -> None:
     """Step down after the commit of a configuration in which this node does not vote (thesis 4.2.2)."""
     for peer in leader.peers:
         _send_heartbeat(core, leader, peer)
-    become_follower(core, core.term, NOBODY)
+    become_follower(core, core.term, NO_NODE)
 
 
 def durable_moved(core: Core, leader: Leader) -> None:

@@ -14,7 +14,7 @@ from enum import Enum
 
 from balsadb.raft.clock import LogClock
 from balsadb.raft.progress import Progress
-from balsadb.raft.types import NOBODY, NUMBER_MAX, Configuration, Index, NodeId, Round
+from balsadb.raft.types import NO_NODE, NUMBER_MAX, Configuration, Index, NodeId, Round
 
 
 class Role(Enum):
@@ -51,7 +51,7 @@ class Follower:
     def __init__(self, leader: NodeId, verified: Index, deadline: int, hurry_until: int) -> None:
         """Begin. `verified` is the commit index: the committed prefix equals every leader's."""
         self.leader = leader
-        """The leader of the term; `NOBODY` when unknown."""
+        """The leader of the term; `NO_NODE` when unknown."""
         self.elapsed = 0
         """Ticks since the leader was heard, or since a vote was granted."""
         self.deadline = deadline
@@ -87,7 +87,7 @@ class PreCandidate:
 
     __slots__ = ("deadline", "elapsed", "hurry_until", "votes")
     role = Role.PRE_CANDIDATE
-    leader: NodeId = NOBODY
+    leader: NodeId = NO_NODE
 
     def __init__(self, deadline: int, hurry_until: int) -> None:
         """Begin without votes."""
@@ -104,7 +104,7 @@ class Candidate:
 
     __slots__ = ("deadline", "elapsed", "hurry_until", "offsets", "votes")
     role = Role.CANDIDATE
-    leader: NodeId = NOBODY
+    leader: NodeId = NO_NODE
 
     def __init__(self, deadline: int, hurry_until: int) -> None:
         """Begin without votes; the own one counts once it is on disk."""
@@ -209,8 +209,8 @@ class Leader:
         self.outstanding: deque[tuple[Index, int]] = deque()
         """(index, bytes) of proposals not yet committed, durable and applied (rule B1)."""
         self.outstanding_bytes = 0
-        self.transfer_to: NodeId = NOBODY
-        """The next leader; `NOBODY` when no transfer is under way. During a transfer nothing is proposed."""
+        self.transfer_to: NodeId = NO_NODE
+        """The next leader; `NO_NODE` when no transfer is under way. During a transfer nothing is proposed."""
         self.transfer_until = 0
         """Tick at which the transfer is given up."""
         self.handovers = 0

@@ -26,7 +26,7 @@ from typing import Final
 from balsadb.raft.core import Core
 from balsadb.raft.progress import Pace, Progress
 from balsadb.raft.roles import Leader
-from balsadb.raft.types import NOBODY, NUMBER_MAX, NodeId
+from balsadb.raft.types import NO_NODE, NUMBER_MAX, NodeId
 
 NEEDED_TICKS: Final = 10
 """A follower is not spared for this many ticks after it proposed or read, because its clients wait for it to
@@ -74,7 +74,7 @@ def end_race_of_reads(core: Core, leader: Leader) -> None:
 
 def _spare(core: Core, leader: Leader, peers: Sequence[Progress]) -> None:
     leader.race_round = NUMBER_MAX
-    if leader.transfer_to != NOBODY:
+    if leader.transfer_to != NO_NODE:
         return
     for peer in leader.peers:
         idle = core.now - peer.needed > NEEDED_TICKS

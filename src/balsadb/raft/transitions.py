@@ -9,7 +9,7 @@ from balsadb.raft.clock import HeardTime
 from balsadb.raft.core import Core
 from balsadb.raft.reads import waiting_contexts
 from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate, Role
-from balsadb.raft.types import NOBODY, NodeId, Term
+from balsadb.raft.types import NO_NODE, NodeId, Term
 
 LEGAL: Mapping[Role, frozenset[Role]] = {
     Role.FOLLOWER: frozenset({Role.FOLLOWER, Role.PRE_CANDIDATE}),
@@ -36,11 +36,11 @@ def _enter_term(core: Core, term: Term) -> None:
         raise InvariantError(f"term can't go back from {core.term} to {term}")
     if term > core.term:
         core.term = term
-        core.vote = NOBODY
+        core.vote = NO_NODE
 
 
 def become_follower(core: Core, term: Term, leader: NodeId, hurry_until: int = 0) -> Follower:
-    """Follow `leader` (`NOBODY` when it is not known yet) in `term`."""
+    """Follow `leader` (`NO_NODE` when it is not known yet) in `term`."""
     _leave(core, Role.FOLLOWER)
     _enter_term(core, term)
     deadline = core.options.election_ticks + core.random_ticks()

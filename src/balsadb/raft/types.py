@@ -22,7 +22,7 @@ Round: TypeAlias = int
 Millis: TypeAlias = int
 """Milliseconds: of log time since the Unix epoch where a point in time is meant, else a duration."""
 
-NOBODY: Final[NodeId] = 0
+NO_NODE: Final[NodeId] = 0
 """Stands for "no leader known" and "no vote given"."""
 
 NUMBER_MAX: Final = 2**62
@@ -59,8 +59,8 @@ class HardState(msgspec.Struct, frozen=True, gc=False):
 
     term: Term = 0
     """Latest term seen; never decreases."""
-    vote: NodeId = NOBODY
-    """The candidate that has this node's vote in `term`; `NOBODY` when it has not voted."""
+    vote: NodeId = NO_NODE
+    """The candidate that has this node's vote in `term`; `NO_NODE` when it has not voted."""
     commit: Index = 0
     """A lower bound of the commit index. Written along with other changes, never on its own (rule P7)."""
 

@@ -18,7 +18,7 @@ from balsadb.raft.configuration import fingerprint
 from balsadb.raft.membership import Verdict
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
-from balsadb.raft.types import NOBODY, Configuration, Member, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
 from balsadb.replica.request import Command, Request
 
 PAUSE_MS: Final = 50
@@ -49,7 +49,7 @@ class Wish:
     add: tuple[Member, ...] = ()
     remove: tuple[NodeId, ...] = ()
     transfer: bool = False
-    successor: NodeId = NOBODY
+    successor: NodeId = NO_NODE
 
     def done(self, now: Configuration) -> bool:
         """Tell whether the members are as wished, and nothing is under way any more."""
@@ -81,7 +81,7 @@ def parse(argv: Command) -> Wish | Refusal:
                 groups = _groups(words, 4)
                 return _wish([_id(group[0]) for group in groups], [group[1:] for group in groups])
             case b"TRANSFER" if len(words) <= 1:
-                return Wish(transfer=True, successor=_id(words[0]) if words else NOBODY)
+                return Wish(transfer=True, successor=_id(words[0]) if words else NO_NODE)
     except UsageError as error:
         return Refusal(b"ERR " + str(error).encode())
     return SYNTAX
@@ -209,7 +209,7 @@ class Changes:
         pending.next_ms = now_ms + PAUSE_MS
         return None
 
-    def everything(self, removed: NodeId = NOBODY) -> list[tuple[Request, Reply]]:
+    def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
         """Return all open requests with what is certain about them, for this node stops or was `removed`."""
         pending, self._pending = self._pending, []
         return [(one.request, OK if removed in one.wish.remove else _last_word(one)) for one in pending]

@@ -18,7 +18,7 @@ from balsadb.raft.messages import Message, Propose
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.replication import check_proposal
-from balsadb.raft.types import NOBODY, Configuration, Entry, Index, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.changes import Changes
 from balsadb.replica.cuts import Cuts
@@ -369,8 +369,8 @@ class Replica:
         self._cuts.sent(follower)
         self.node.snapshot_ended(follower, index)
 
-    def transfer(self, to: NodeId = NOBODY) -> NodeId:
-        """As leader, hand over to `to` or to the best follower. Return its id, or `NOBODY`."""
+    def transfer(self, to: NodeId = NO_NODE) -> NodeId:
+        """As leader, hand over to `to` or to the best follower. Return its id, or `NO_NODE`."""
         return self.node.transfer_leadership(to)
 
     def begin_install(self, index: Index) -> bool:

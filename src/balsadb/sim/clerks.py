@@ -18,7 +18,7 @@ from balsadb.client.call import Address, Call, ClerkOptions, Close, Connect, Pro
 from balsadb.client.core import ClerkCore
 from balsadb.errors import OutcomeUnknown, ReplyLost
 from balsadb.kv.reply import OK, Reply
-from balsadb.raft.types import NOBODY, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
@@ -137,7 +137,7 @@ class ClerkClient:
         if port is None:
             self.report(self._core.connect_failed, number, "refused")
         else:
-            here = NOBODY, self, _ClientSide(self, self._core, number)
+            here = NO_NODE, self, _ClientSide(self, self._core, number)
             self._ends[number] = self._world.connections.connect(here, (node, *port))
 
     def call_soon(self, callback: Callable[..., Any], *arguments: Any) -> None:

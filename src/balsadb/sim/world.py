@@ -16,7 +16,7 @@ from balsadb.kv.observed import Publication
 from balsadb.raft.core import Core
 from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
-from balsadb.raft.types import NOBODY, Configuration, Index, Member, NodeId, Term
+from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
 from balsadb.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bulk import BulkClient
@@ -373,7 +373,7 @@ class World:
             if server.joins is not None and not machine.configuration:
                 return  # it knows the members only from the first configuration in the log on
             if self.reference.applied_index == machine.applied_index:
-                self._digests.observed(NOBODY, machine.applied_index, self.reference.digest())
+                self._digests.observed(NO_NODE, machine.applied_index, self.reference.digest())
             self._digests.observed(server.id, machine.applied_index, machine.digest())
 
     def published(self, server: Server, messages: Sequence[Publication]) -> None:

@@ -36,7 +36,7 @@ from bisect import bisect_right
 from balsadb.errors import DataError, ProtocolError
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.options import Recovered
-from balsadb.raft.types import NOBODY, NUMBER_MAX, Entry, EntryKind, HardState, Index, Millis, Term
+from balsadb.raft.types import NO_NODE, NUMBER_MAX, Entry, EntryKind, HardState, Index, Millis, Term
 from balsadb.storage import records
 from balsadb.storage.index import LogIndex
 from balsadb.storage.mark import CompactionMark
@@ -302,7 +302,7 @@ class Replay:
 def in_force(state: HardState, term: Term) -> HardState:
     """Return the hard state after an entry of `term`: a term that is known only from an entry has no vote
     (W2)."""
-    return state if term <= state.term else HardState(term, NOBODY, state.commit)
+    return state if term <= state.term else HardState(term, NO_NODE, state.commit)
 
 
 def _scan(codec: Codec, data: bytes, at: int, batch: BatchHeader) -> _Scanned:

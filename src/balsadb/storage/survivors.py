@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import UsageError
-from balsadb.raft.types import NOBODY, Configuration, Index, Member, NodeId, Term
+from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
 from balsadb.storage.inspect import Report, Start
 from balsadb.storage.meta import Meta
 
@@ -31,13 +31,13 @@ class Survivor(msgspec.Struct, frozen=True):
 
     place: str
     """Its directory, or the address of its server."""
-    node: NodeId = NOBODY
-    """`NOBODY` when not even that can be read."""
+    node: NodeId = NO_NODE
+    """`NO_NODE` when not even that can be read."""
     cluster_id: bytes = b""
     beginning: str = ""
     """The `--cluster` text; tells clusters apart that have no id yet."""
     term: Term = 0
-    vote: NodeId = NOBODY
+    vote: NodeId = NO_NODE
     last_index: Index = 0
     last_term: Term = 0
     commit: Index = 0
@@ -199,7 +199,7 @@ def survivor(report: Report) -> Survivor:
     if meta is None or start is None or not report.sound:
         finding = next((finding for finding in report.findings if finding.damage), None)
         reason = f"a node would not start on it: {finding.problem}" if finding else "no node has started here"
-        node = NOBODY if meta is None else meta.node_id
+        node = NO_NODE if meta is None else meta.node_id
         return Survivor(report.directory, node, process=report.process, whole=False, unfit=reason)
     configuration = start.configuration or initial(meta)
     hard_state = report.log.hard_state if report.log is not None else None
@@ -210,7 +210,7 @@ def survivor(report: Report) -> Survivor:
         cluster_id=configuration.cluster_id or meta.cluster_id,
         beginning=meta.cluster_text,
         term=max(start.last_term, hard_state.term if hard_state else 0),
-        vote=hard_state.vote if hard_state else NOBODY,
+        vote=hard_state.vote if hard_state else NO_NODE,
         last_index=start.last_index,
         last_term=start.last_term,
         commit=start.commit,

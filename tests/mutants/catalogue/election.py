@@ -7,7 +7,7 @@ ELECTION = (
         "a vote is given twice in a term",
         "paper 5.2",
         40,
-        ("raft.election:handle_vote_request", "or core.vote not in (NOBODY, message.source)", "or False"),
+        ("raft.election:handle_vote_request", "or core.vote not in (NO_NODE, message.source)", "or False"),
         first=10,
     ),
     mutant(
@@ -167,7 +167,7 @@ ELECTION = (
         "a live leader is deposed by a node that does not hear it",
         "thesis 9.6",
         "raft/test_election.py::test_a_pre_vote_is_refused_while_a_leader_is_heard_even_to_a_better_log",
-        ("raft.election:hears_leader", "return state.leader != NOBODY and", "return False and"),
+        ("raft.election:hears_leader", "return state.leader != NO_NODE and", "return False and"),
     ),
     scripted(
         "a returning node raises its term without asking",

@@ -297,7 +297,7 @@ BEFORE_A_LOG_IN = (
         "server/test_login_connection.py::test_reset_logs_out",
         (
             "server.clients.connection:ClientConnection._log_out",
-            "self.state.user = DEFAULT if logins.accounts.open else NOBODY",
+            "self.state.user = DEFAULT if logins.accounts.open else NO_USER",
             "pass",
         ),
     ),
@@ -367,7 +367,11 @@ PASSWORDS = (
     guard(
         "a right pair is told by how long the answer takes",
         "server/test_passwords.py::test_a_user_that_is_not_there_takes_the_same_work",
-        ("server.security.passwords:matching", "for kept in hashes or (_NOBODY_S,):", "for kept in hashes:"),
+        (
+            "server.security.passwords:matching",
+            "for kept in hashes or (_DUMMY_HASH,):",
+            "for kept in hashes:",
+        ),
     ),
     guard(
         "the event_log tells names",

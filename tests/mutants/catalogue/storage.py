@@ -120,7 +120,7 @@ STORAGE = (
         "storage/test_recovery.py::test_a_later_term_in_an_entry_empties_the_vote",
         (
             "storage.recovery:in_force",
-            "HardState(term, NOBODY, state.commit)",
+            "HardState(term, NO_NODE, state.commit)",
             "HardState(term, state.vote, state.commit)",
         ),
     ),

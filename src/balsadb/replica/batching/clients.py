@@ -40,7 +40,7 @@ class ClientBatching:
         self._options = options
         self._enough = 0
         """Once this many commands wait, no others are expected. 0: none are."""
-        self._everybody = 0
+        self._all_back = 0
         """The number of commands when all clients are back."""
         self._seen = 0
         """How many of them there were at the last look."""
@@ -90,8 +90,8 @@ class ClientBatching:
         if self._left:
             self._left -= 1
         else:
-            self._everybody = commands + waiting
-            self._enough = self._everybody * TENTHS_ENOUGH // 10 if self._regular else 0
+            self._all_back = commands + waiting
+            self._enough = self._all_back * TENTHS_ENOUGH // 10 if self._regular else 0
 
     def wait(self, waiting: int, now_ms: int) -> Wait:
         """Tell how long the `waiting` commands, with no batch under way, should wait for more."""
@@ -106,7 +106,7 @@ class ClientBatching:
                 return Wait.BRIEFLY
             self._left = self._pause
             self._pause = min(2 * self._pause + 1, PAUSE_MAX)
-        elif more and waiting < min(self._everybody, options.collect_commands_min):
+        elif more and waiting < min(self._all_back, options.collect_commands_min):
             return Wait.LOOK
         else:
             self._pause = 0

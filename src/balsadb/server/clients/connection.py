@@ -26,7 +26,7 @@ from balsadb.server.clients.waiting_input import WaitingInput
 from balsadb.server.clients.weight import unread_bytes
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.security.logins import Attempt
-from balsadb.server.security.passwords import DEFAULT, NOBODY
+from balsadb.server.security.passwords import DEFAULT, NO_USER
 
 if TYPE_CHECKING:
     from balsadb.server.clients.listener import Listener
@@ -513,7 +513,7 @@ class ClientConnection:
         """Be what a new connection is. Called by the dispatcher at a RESET."""
         logins = self._listener.logins
         assert logins is not None
-        self.state.user = DEFAULT if logins.accounts.open else NOBODY
+        self.state.user = DEFAULT if logins.accounts.open else NO_USER
         self.user_changed()
         if self._logged_out:
             self._throttle()  # until `go_on` finds that everything before is answered
@@ -521,7 +521,7 @@ class ClientConnection:
     @property
     def _logged_out(self) -> bool:
         """Tell whether this has to become a stranger's connection, which has other limits."""
-        return self.state.user == NOBODY and self._parser.error is None
+        return self.state.user == NO_USER and self._parser.error is None
 
     def _become_stranger(self) -> None:
         """Hand the connection over, with all input that is left."""

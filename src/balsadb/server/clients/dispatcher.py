@@ -20,7 +20,7 @@ from balsadb.kv.limits import SHOWN_BYTES_MAX
 from balsadb.kv.refusals import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
 from balsadb.kv.reply import OK, Refusal, Reply, Status
 from balsadb.kv.table import COMMANDS, Command, Kind, lookup, wrong_arity
-from balsadb.raft.types import NOBODY
+from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.command_group import CommandGroup
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.client_state import ClientState, Interest, Replies
@@ -254,7 +254,7 @@ class Dispatcher:
             # Chance comes from here: a state machine has none (rule S4).
             group.reads.append((len(group.writes), [b"RAFT.RANDOMKEY", urandom(8)]))
             group.answers += 1
-        elif command.name == b"SENTINEL" and self._view.status().leader != NOBODY:
+        elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
             # A leader that has just died must not be named: this read waits until a majority has heard it.
             group.reads.append((len(group.writes), [b"DBSIZE"]))
             group.answers += 1

@@ -21,7 +21,7 @@ from balsadb.server.clients.commands.connection import Login, read_login
 from balsadb.server.clients.dispatcher import Dispatcher
 from balsadb.server.observability.telemetry import CommandCounts
 from balsadb.server.security.accounts import Accounts
-from balsadb.server.security.passwords import DEFAULT, NOBODY
+from balsadb.server.security.passwords import DEFAULT, NO_USER
 
 GUARDED_COMMANDS_MAX: Final = 256
 """Commands that a guard lets into one group: it looks at all, and the dispatcher may take only the first."""
@@ -39,7 +39,7 @@ Sorter: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
 
 def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts) -> Sorter:
     """Return what sorts the commands of a connection, by what its user may do now."""
-    if state.user == NOBODY:
+    if state.user == NO_USER:
         return Lock(state, counts).sort
     _, state.born = accounts.identify(state.user)
     return dispatcher.sort if state.user == DEFAULT else Guard(accounts.users, state, dispatcher).sort

@@ -35,7 +35,7 @@ from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.security.certificates import Certificates
 from balsadb.server.security.logins import Logins
-from balsadb.server.security.passwords import DEFAULT, NOBODY
+from balsadb.server.security.passwords import DEFAULT, NO_USER
 from balsadb.server.security.tls_listener import TlsListener
 
 BACKLOG: Final = 1024
@@ -195,7 +195,7 @@ class Listener:
 
     def user_changed(self, connection: ClientConnection) -> None:
         """Note whose connection it is now."""
-        if connection.state.user in (DEFAULT, NOBODY):
+        if connection.state.user in (DEFAULT, NO_USER):
             self._of_users.discard(connection)
         else:
             self._of_users.add(connection)

@@ -20,7 +20,7 @@ from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_P
 from balsadb.server.clients.connection import ClientConnection
 from balsadb.server.clients.guards import Lock
 from balsadb.server.security.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
-from balsadb.server.security.passwords import NOBODY
+from balsadb.server.security.passwords import NO_USER
 
 if TYPE_CHECKING:
     from balsadb.server.clients.listener import Listener
@@ -140,7 +140,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin to wait for a log-in, if there is a place."""
         self._transport = cast(asyncio.Transport, transport)
-        self._state.user = NOBODY
+        self._state.user = NO_USER
         if not self._listener.strangers.add(self, self._listener.has_room):
             self._transport.write(encode_reply(TOO_MANY_CLIENTS, False))
             self._transport.close()

@@ -13,12 +13,12 @@ import ssl
 def import_for_serving() -> None:
     """Import aiohttp, whose client trusts no certificate from then on. No other thread may use TLS
     meanwhile."""
-    ssl.SSLContext.set_default_verify_paths = _trust_nobody  # type: ignore[method-assign]
+    ssl.SSLContext.set_default_verify_paths = _load_no_certificates  # type: ignore[method-assign]
     try:
         import aiohttp  # noqa: F401
     finally:
         del ssl.SSLContext.set_default_verify_paths  # the one of its base class is back
 
 
-def _trust_nobody(self: ssl.SSLContext) -> None:
+def _load_no_certificates(self: ssl.SSLContext) -> None:
     """Stand in for the method that reads the system's certificates."""

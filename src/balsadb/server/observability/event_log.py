@@ -27,7 +27,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from typing import Final, Literal, TypeAlias
 
-from balsadb.raft.types import NOBODY, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 
 TEXT: Final = "text"
 JSON: Final = "json"
@@ -67,7 +67,7 @@ class EventLog:
         self._wall = wall
         self._monotonic = monotonic
         self._format = TEXT
-        self._node: NodeId = NOBODY
+        self._node: NodeId = NO_NODE
         self._kinds: dict[str, _Kind] = {}
         """Our own words, so there are few."""
         self._lost = 0

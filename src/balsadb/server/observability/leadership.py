@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from balsadb.raft.core import Core
 from balsadb.raft.roles import Candidate, Follower, Leader, Role
-from balsadb.raft.types import NOBODY, Millis, NodeId, Term
+from balsadb.raft.types import NO_NODE, Millis, NodeId, Term
 from balsadb.server.observability.event_log import event_log
 
 CHANGES_MAX: Final = 32
@@ -26,7 +26,7 @@ class LeaderChange(NamedTuple):
     """Wall clock of this node."""
     term: Term
     leader: NodeId
-    """`NOBODY`: an election begins."""
+    """`NO_NODE`: an election begins."""
     previous: NodeId
     reason: str
     """A sentence without its full stop: what this node saw. Other nodes may have seen something else."""
@@ -63,14 +63,14 @@ class Leadership:
         """How often this node asked for votes, pre-votes not counted."""
         self.wins = 0
         """How often it was elected."""
-        self._last = NOBODY
+        self._last = NO_NODE
         """The leader known last."""
         self.on_leader: Callable[[], None] = _ignore
         """Called when another leader than before became known."""
 
     def recent(self, since_ms: Millis) -> int:
         """Return how often another leader became known since then, as far as it is remembered."""
-        return sum(change.leader != NOBODY and change.time_ms >= since_ms for change in self.changes)
+        return sum(change.leader != NO_NODE and change.time_ms >= since_ms for change in self.changes)
 
     def look(self) -> None:
         """Note what has changed since the last look."""
@@ -85,11 +85,11 @@ class Leadership:
             self.wins += state.role is Role.LEADER
         previous, leader = self._leader, state.leader
         reason = self._why(previous, leader)
-        switched = leader not in (NOBODY, self._last)
+        switched = leader not in (NO_NODE, self._last)
         if leader != previous:
             self.leader_changes += switched
             self.changes.append(LeaderChange(self._wall_ms(), self._core.term, leader, previous, reason))
-            if leader != NOBODY:
+            if leader != NO_NODE:
                 self._last = leader
         if state.role is not before.role:
             self._tell_role(reason)
@@ -120,11 +120,11 @@ class Leadership:
             return self._why_not_leading(before)
         if isinstance(state, Leader):
             return f"this node was elected in term {term}"
-        if leader != NOBODY:
-            if previous != NOBODY:
+        if leader != NO_NODE:
+            if previous != NO_NODE:
                 return f"node {leader} was elected in term {term} instead of node {previous}"
             return f"node {leader} made itself known as the leader of term {term}"
-        if previous != NOBODY:
+        if previous != NO_NODE:
             return self._why_without_leader(previous)
         if isinstance(state, Follower):
             return self._why_stepping_back()
@@ -140,7 +140,7 @@ class Leadership:
 
     def _why_not_leading(self, before: Leader) -> str:
         term = self._core.term
-        if before.transfer_to != NOBODY:
+        if before.transfer_to != NO_NODE:
             why = "it leaves the cluster" if before.handovers else self._why_handing_over()
             return f"this node handed over to node {before.transfer_to}{why and f'; {why}'}"
         if term != self._term:
@@ -169,7 +169,7 @@ class Leadership:
         core = self._core
         if core.told_removed:
             return "this node was removed from the cluster"
-        if core.vote not in (NOBODY, core.id):
+        if core.vote not in (NO_NODE, core.id):
             return f"this node voted for node {core.vote} in term {core.term}"
         if core.term != self._term:
             return f"another node was in a later term: {core.term}"

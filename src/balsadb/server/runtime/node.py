@@ -21,7 +21,7 @@ from balsadb.errors import UsageError
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.password_file import read_password_file
 from balsadb.raft.node import Role
-from balsadb.raft.types import NOBODY, Configuration, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.sentinel import MasterWatch
 from balsadb.server.clients.commands.view import NodeStatus
@@ -72,7 +72,7 @@ class Node:
         self.settings = Settings()
         """Settings of Redis that are kept for CONFIG GET."""
         self._clock = Clock()
-        self._last_leader: NodeId = NOBODY
+        self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
         self._master_watch = MasterWatch()
         self._found: joining.Found | None = None
@@ -352,7 +352,7 @@ class Node:
         self._introspection.stopping = True
         self._listener.stop_accepting()
         deadline = self._clock.monotonic_ms() + int(DRAIN_SECONDS_MAX * 1000)
-        if self.replica.transfer() != NOBODY:
+        if self.replica.transfer() != NO_NODE:
             self._driver.wake()
             while self.replica.node.role is Role.LEADER and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(TICK_SECONDS)

@@ -20,7 +20,7 @@ from typing import Final
 
 DEFAULT: Final = b"default"
 """The user of a client that gives a password and no name, and of all clients where no password is needed."""
-NOBODY: Final = b""
+NO_USER: Final = b""
 """The user of a connection that has not logged in."""
 ANY: Final = (b"*",)
 """Stands for the hashes of a user that may log in with any password."""
@@ -66,7 +66,7 @@ def matching(password: bytes, hashes: Sequence[bytes]) -> bytes | None:
     found: bytes | None = None
     digest = digest_of(password)
     hashed: dict[bytes, bytes] = {}
-    for kept in hashes or (_NOBODY_S,):
+    for kept in hashes or (_DUMMY_HASH,):
         salt = kept.split(b":")[1]
         if salt not in hashed:  # those of a user have one salt as a rule, and so take one look together
             hashed[salt] = hash_digest(digest, bytes.fromhex(salt.decode()))
@@ -81,5 +81,5 @@ def _scrypt(digest: bytes, salt: bytes) -> bytes:
     )
 
 
-_NOBODY_S: Final = b"%b:%b:%b" % (_PREFIX, b"00" * SALT_BYTES, b"00" * HASH_BYTES)
+_DUMMY_HASH: Final = b"%b:%b:%b" % (_PREFIX, b"00" * SALT_BYTES, b"00" * HASH_BYTES)
 """Compared with where there is no user or no password, so that this takes as long."""

@@ -7,7 +7,7 @@ rare. So it is checked at every restart, also without such a candidate.
 from __future__ import annotations
 
 from balsadb.raft.node import Node
-from balsadb.raft.types import NOBODY, HardState
+from balsadb.raft.types import NO_NODE, HardState
 from balsadb.sim.failures import SafetyViolation
 
 
@@ -17,6 +17,6 @@ def check_restart(node: Node, durable: HardState) -> None:
         what = f"server {node.id} restarted in term {node.term} after {durable.term}"
         raise SafetyViolation("promises", what, servers=(node.id,))
     # An interrupted write may have brought a later term, or the first vote of this one.
-    if node.term == durable.term and durable.vote not in (NOBODY, node.core.vote):
+    if node.term == durable.term and durable.vote not in (NO_NODE, node.core.vote):
         what = f"server {node.id} voted for {durable.vote} in term {node.term} and knows {node.core.vote}"
         raise SafetyViolation("promises", what, servers=(node.id,))

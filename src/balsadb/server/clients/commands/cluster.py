@@ -11,7 +11,7 @@ from balsadb.kv.commands.numbers import integer
 from balsadb.kv.refusals import NOT_AN_INTEGER
 from balsadb.kv.reply import Mapping, Refusal, Reply, Text
 from balsadb.kv.slots import key_slot
-from balsadb.raft.types import NOBODY
+from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.texts import shown
@@ -87,7 +87,7 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
     # Some clients connect only to a node whose state is ok, so a node that is merely electing says ok while
     # it counts itself ready.
-    good = status.leader != NOBODY or status.ready
+    good = status.leader != NO_NODE or status.ready
     slots = SLOT_LAST + 1
     fields = (
         ("cluster_state", "ok" if good else "fail"),

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.refusals import wrong_arity
 from balsadb.kv.reply import Reply, Text
-from balsadb.raft.types import NOBODY, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
 from balsadb.server.clients.commands.texts import word
@@ -274,7 +274,7 @@ def _master(status: NodeStatus) -> Site | None:
 
 
 def _hears_leader(status: NodeStatus) -> bool:
-    if status.leader == NOBODY:
+    if status.leader == NO_NODE:
         return False
     return status.connected is None or status.leader in status.connected
 

@@ -15,7 +15,7 @@ from balsadb.kv.commands.numbers import integer
 from balsadb.kv.observed import Publication
 from balsadb.kv.refusals import NOT_AN_INTEGER
 from balsadb.kv.reply import Mapping, NullArray, Refusal, Reply, Status
-from balsadb.raft.types import NOBODY, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family, Handler
 from balsadb.server.clients.commands.topology import Site, redis_id, sites
@@ -171,12 +171,12 @@ class MasterWatch:
     """Knows which leader this node's clients were told of last."""
 
     def __init__(self) -> None:
-        self._told: NodeId = NOBODY
+        self._told: NodeId = NO_NODE
 
     def switched(self, status: NodeStatus) -> list[Publication]:
         """Return what subscribers of `+switch-master` hear of the leader, unless it is the first one."""
         former, self._told = self._told, status.leader
-        if former in (NOBODY, status.leader):
+        if former in (NO_NODE, status.leader):
             return []
         site = master(status)
         old = next((other for other in _others(status, site.id) if other.id == former), site)

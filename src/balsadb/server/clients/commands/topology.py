@@ -12,7 +12,7 @@ import msgspec
 
 from balsadb.address import parse_address
 from balsadb.errors import UsageError
-from balsadb.raft.types import NOBODY, Index, NodeId
+from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
 
 SLOT_LAST: Final = 16383
@@ -74,7 +74,7 @@ def head(status: NodeStatus) -> NodeId:
     """Return the node that is presented as the master: the leader, else the last one known, else this
     node."""
     for node in (status.leader, status.last_leader):
-        if node != NOBODY and (node == status.id or _client_address(status, node)):
+        if node != NO_NODE and (node == status.id or _client_address(status, node)):
             return node
     return status.id
 

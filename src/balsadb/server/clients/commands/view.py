@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 
 from balsadb.kv.reply import Refusal, Reply
-from balsadb.raft.types import NOBODY, Configuration, Index, Millis, NodeId, Term
+from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
 from balsadb.server.clients.commands.client_state import ClientState
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     term: Term
     """Current term."""
     leader: NodeId
-    """Leader of the current term as far as this node knows; `NOBODY` during an election."""
+    """Leader of the current term as far as this node knows; `NO_NODE` during an election."""
     configuration: Configuration
     """The members of the cluster. `client_address` of a member is empty until that member has said it."""
     client_address: str
@@ -48,8 +48,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Last index known to be on this node's disk."""
     snapshot_index: Index = 0
     """Index of the newest snapshot; 0 when there is none."""
-    last_leader: NodeId = NOBODY
-    """The leader known last, kept through elections; `NOBODY` only before the first one was heard of."""
+    last_leader: NodeId = NO_NODE
+    """The leader known last, kept through elections; `NO_NODE` only before the first one was heard of."""
     peer_address: str = ""
     """host:port on which other servers reach this node."""
     http_address: str = ""
