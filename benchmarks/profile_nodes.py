@@ -66,7 +66,7 @@ class Usage:
     user_ticks: float
     """How often a clock has found it inside and outside of the kernel."""
     others: float
-    """Of all other threads: syncs, cuts, RocksDB."""
+    """Of all other threads: syncs, checkpoints, RocksDB."""
 
     @classmethod
     def of(cls, pid: int) -> Usage:

@@ -19,7 +19,7 @@ from harness import BenchError
 READ, PARSE, DISPATCH, RAFT = "socket reads", "parse", "dispatcher", "propose, replicate, commit"
 WAL, PEERS_OUT, PEERS_IN = "WAL: write, begin sync", "peers: encode, send", "peers: decode"
 RUN, ENCODE, WRITE = "run commands", "reply: encode", "reply: write"
-CUTS, GARBAGE, LOOP, OTHER = "cuts", "garbage collection", "event loop itself", "other"
+CHECKPOINTS, GARBAGE, LOOP, OTHER = "checkpoints", "garbage collection", "event loop itself", "other"
 STAGES = (
     READ,
     PARSE,
@@ -31,7 +31,7 @@ STAGES = (
     RUN,
     ENCODE,
     WRITE,
-    CUTS,
+    CHECKPOINTS,
     GARBAGE,
     LOOP,
     OTHER,
@@ -69,7 +69,7 @@ _TABLE = {
     "replica/open_requests.py": RUN,
     "replica/executor.py": RUN,
     "replica/blocking.py": RUN,
-    "replica/cuts.py": CUTS,
+    "replica/checkpoints.py": CHECKPOINTS,
     "replica/proposals.py": RAFT,
     "replica/reads.py": RAFT,
     "raft/": RAFT,
@@ -79,7 +79,7 @@ _TABLE = {
     "kv/": RUN,
     "storage/state.py": RUN,
     "resp/encode.py": ENCODE,
-    "server/runtime/cuts.py": CUTS,
+    "server/runtime/checkpoints.py": CHECKPOINTS,
     "server/observability/http.py": OTHER,
 }
 _FRAME = re.compile(r"(?P<function>\S+) \(balsadb/(?P<file>[a-z_/]+\.py):\d+\)")
@@ -140,8 +140,8 @@ def fold(lines: Iterable[str]) -> Folded:
 
 def stage_of(frames: list[str]) -> str:
     """Return the stage of one stack, its outermost frame first."""
-    if any("(balsadb/server/runtime/cuts.py:" in frame for frame in frames):
-        return CUTS
+    if any("(balsadb/server/runtime/checkpoints.py:" in frame for frame in frames):
+        return CHECKPOINTS
     if any(frame.startswith("gc_collect_main") for frame in frames):
         return GARBAGE
     inside_uvloop = False

@@ -1,4 +1,5 @@
-"""How long each step of a cut takes by itself, without a cluster: what the event loop stands still for.
+"""How long each step of a checkpoint takes by itself, without a cluster: what the event loop stands still
+for.
 
 A step is timed by the processor time of its thread, so that other work on the machine does not count.
 """
@@ -21,7 +22,7 @@ from balsadb.server.runtime.memory import collect_in_small_steps
 from balsadb.storage.state import StateStore
 from loads import VALUE_BYTES, Values
 
-CUTS = 10
+CHECKPOINTS = 10
 
 _T = TypeVar("_T")
 
@@ -47,7 +48,7 @@ class Step:
 
 
 class _Cutter:
-    """A store that is cut as a server cuts it."""
+    """A store that is checkpointed as in a server."""
 
     def __init__(self, state: StateStore) -> None:
         self.state = state
@@ -56,28 +57,28 @@ class _Cutter:
         self.steps: dict[str, Step] = {}
 
     def put(self, number: int, value: bytes) -> bool:
-        """Set a key; True when a cut is due."""
+        """Set a key; True when a checkpoint is due."""
         self.index += 1
         self.store.put(b"key:%012d" % number, (value, self.index, 0))
         options = ReplicaOptions()
         return (
-            self.store.changed_keys >= options.cut_keys_max
-            or self.store.changed_bytes >= options.cut_bytes_max
+            self.store.changed_keys >= options.checkpoint_keys_max
+            or self.store.changed_bytes >= options.checkpoint_bytes_max
         )
 
-    def cut(self) -> None:
-        """Make a cut and bring it to the disk."""
+    def checkpoint(self) -> None:
+        """Make a checkpoint and bring it to the disk."""
         bookkeeping = Bookkeeping(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
-        cut = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
-        while keys := self.store.uncounted(cut):
+        checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
+        while keys := self.store.uncounted(checkpoint):
             present = self._timed("count", "worker", lambda: self.state.count_present(keys))
-            self._timed("note count", "loop", lambda: self.store.counted(cut, keys, present))  # noqa: B023
+            self._timed("note count", "loop", lambda: self.store.counted(checkpoint, keys, present))  # noqa: B023
         batch = self.state.batch()
-        slices = cut.build(batch)
-        while self._timed("sort, encode", "loop", lambda: next(slices, cut)) is not cut:
+        slices = checkpoint.build(batch)
+        while self._timed("sort, encode", "loop", lambda: next(slices, checkpoint)) is not checkpoint:
             pass
         self._timed("write", "worker", lambda: self.state.write(batch))
-        self._timed("forget", "loop", lambda: self.store.written(cut))
+        self._timed("forget", "loop", lambda: self.store.written(checkpoint))
         while self._timed("forget", "loop", self.store.trim):
             pass
 
@@ -90,7 +91,7 @@ class _Cutter:
 
 
 def measure_steps(directory: Path, keys: int) -> list[Step]:
-    """Write `keys` keys, then overwrite random ones for some cuts; returns the steps of these."""
+    """Write `keys` keys, then overwrite random ones for some checkpoints; returns the steps of these."""
     directory.mkdir(parents=True)
     collect_in_small_steps(fully=False)
     state = StateStore(str(directory / "state"))
@@ -99,14 +100,14 @@ def measure_steps(directory: Path, keys: int) -> list[Step]:
         values = Values()
         for number in range(keys):
             if cutter.put(number, values.draw(VALUE_BYTES)):
-                cutter.cut()
-        cutter.cut()
+                cutter.checkpoint()
+        cutter.checkpoint()
         cutter.steps.clear()
         draw = random.Random(1).randrange
-        for _ in range(CUTS):
+        for _ in range(CHECKPOINTS):
             while not cutter.put(draw(keys), values.draw(VALUE_BYTES)):
                 pass
-            cutter.cut()
+            cutter.checkpoint()
         return list(cutter.steps.values())
     finally:
         state.close()

@@ -1,4 +1,5 @@
-"""What the state on disk costs: does anything grow, how fast is a restart, does a cut or a transfer disturb.
+"""What the state on disk costs: does anything grow, how fast is a restart, does a checkpoint or a transfer
+disturb.
 
     python benchmarks/storage.py --keys 1000000 --seconds 60
 
@@ -8,8 +9,8 @@ footprint  one key, and then many keys, are overwritten without end: log, state 
            as they are, and the log within 2 x snapshot-log-bytes + one segment on every node
 restart    all nodes with all keys get SIGKILL; how long after its start does each answer a write and a read
 transfer   a follower's state is wiped, and its log too old; it comes back while 64 clients write
-cuts       SET of 64 clients to many keys on a cluster with cuts and on one without, in turns; and how long
-           each step of a cut takes by itself
+checkpoints       SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how long
+           each step of a checkpoint takes by itself
 
 The exit status is 1 when the log outgrew its bound.
 """
@@ -37,7 +38,7 @@ from rich.table import Table
 
 from balsadb.errors import BalsaError
 from balsadb.testing import LocalCluster, LocalNode
-from cut_switch import COMMAND, cuts_written, switch_cuts
+from checkpoint_switch import COMMAND, checkpoints_written, switch_checkpoints
 from footprint import Footprint, look, watching
 from harness import BenchError, Machine, answers, leave_on_signals, raft_fact, wait_for
 from loads import VALUE_BYTES, Result, Writers, load_resp
@@ -219,49 +220,54 @@ def _watch_return(node: LocalNode, leader: str, moments: dict[str, float]) -> No
 
 @dataclass(frozen=True)
 class Pair:
-    """The same load beside each other in time, with and without cuts."""
+    """The same load beside each other in time, with and without checkpoints."""
 
-    with_cuts: Result
+    with_checkpoints: Result
     without: Result
 
     @property
     def ratio(self) -> float:
-        """How many times as long the slowest hundredth took with cuts."""
-        return self.with_cuts.p99 / self.without.p99
+        """How many times as long the slowest hundredth took with checkpoints."""
+        return self.with_checkpoints.p99 / self.without.p99
 
 
 def compare(directory: Path, keys: int, pairs: int, seconds: float, log: str) -> list[Pair]:
-    """Load a cluster that makes cuts and one that makes none, in turns; one sleeps while the other is awake.
+    """Load a cluster that makes checkpoints and one that makes none, in turns; one sleeps while the other is
+    awake.
 
     In short turns, since a rented machine may become twice as fast or slow within a minute. What a cluster is
-    about when it falls asleep it goes on with when it wakes, so all of a cut's work is measured.
+    about when it falls asleep it goes on with when it wakes, so all of a checkpoint's work is measured.
     """
     settings = {"snapshot-log-bytes": log}
     with (
         Ours(directory / "without", settings=settings, command=COMMAND) as without,
-        Ours(directory / "with", settings=settings, command=COMMAND) as with_cuts,
+        Ours(directory / "with", settings=settings, command=COMMAND) as with_checkpoints,
     ):
-        switch_cuts(without.cluster, on=False)
-        for ours, other in ((without, with_cuts), (with_cuts, without)):
+        switch_checkpoints(without.cluster, on=False)
+        for ours, other in ((without, with_checkpoints), (with_checkpoints, without)):
             other.sleep()
             fill(ours, keys)
             _load(ours, CALM_SECONDS, keys)
             other.wake()
         without.sleep()
-        with_cuts.sleep()
+        with_checkpoints.sleep()
         found = []
         for number in range(pairs):
             results = {}
-            for ours in (with_cuts, without) if number % 2 else (without, with_cuts):
+            for ours in (with_checkpoints, without) if number % 2 else (without, with_checkpoints):
                 ours.wake()
                 _load(ours, WARM_SECONDS, keys)
                 results[ours] = _load(ours, seconds, keys)
                 ours.sleep()
-            found.append(pair := Pair(results[with_cuts], results[without]))
-            _say(f"p99 {pair.with_cuts.p99:.2f} ms with cuts, {pair.without.p99:.2f} ms without")
-        with_cuts.wake()
+            found.append(pair := Pair(results[with_checkpoints], results[without]))
+            _say(
+                f"p99 {pair.with_checkpoints.p99:.2f} ms with checkpoints, {pair.without.p99:.2f} ms without"
+            )
+        with_checkpoints.wake()
         without.wake()
-        _check_cuts(cuts_written(with_cuts.cluster), cuts_written(without.cluster))
+        _check_checkpoints(
+            checkpoints_written(with_checkpoints.cluster), checkpoints_written(without.cluster)
+        )
     return found
 
 
@@ -269,10 +275,10 @@ def _load(ours: Ours, seconds: float, keys: int) -> Result:
     return load_resp([ours.leader_address()], "SET", CLIENTS, 1, seconds, keys)
 
 
-def _check_cuts(with_cuts: Sequence[int], without: Sequence[int]) -> None:
-    if not all(with_cuts) or any(without):
-        raise BenchError(f"cuts written by the nodes: {with_cuts} with and {without} without")
-    _say(f"cuts written by the nodes: {with_cuts}")
+def _check_checkpoints(with_checkpoints: Sequence[int], without: Sequence[int]) -> None:
+    if not all(with_checkpoints) or any(without):
+        raise BenchError(f"checkpoints written by the nodes: {with_checkpoints} with and {without} without")
+    _say(f"checkpoints written by the nodes: {with_checkpoints}")
 
 
 # -- the report -------------------------------------------------------------------------------------------
@@ -374,25 +380,25 @@ def _row(name: str, results: Sequence[Result]) -> list[str]:
 def print_comparison(pairs: Sequence[Pair]) -> None:
     """Print both sides, and how they compare."""
     rows = [
-        _row("without cuts", [pair.without for pair in pairs]),
-        _row("with cuts", [pair.with_cuts for pair in pairs]),
+        _row("without checkpoints", [pair.without for pair in pairs]),
+        _row("with checkpoints", [pair.with_checkpoints for pair in pairs]),
     ]
     _table(f"SET, {CLIENTS} clients", _COLUMNS, rows)
     ratios = sorted(pair.ratio for pair in pairs)
     ratio = statistics.geometric_mean(ratios)
     print(
-        f"p99 with cuts / without, side by side: mean {ratio:.2f} of {len(pairs)} pairs, "
+        f"p99 with checkpoints / without, side by side: mean {ratio:.2f} of {len(pairs)} pairs, "
         f"{ratios[0]:.2f} to {ratios[-1]:.2f}; aim: {RATIO_AIM}: {_verdict(ratio <= RATIO_AIM)}"
     )
 
 
 def print_steps(steps: Sequence[Step], keys: int) -> None:
-    """Print the steps of a cut."""
+    """Print the steps of a checkpoint."""
     rows = [
         [step.name, step.thread, str(len(step.times_ms)), f"{step.median_ms:.2f}", f"{step.longest_ms:.2f}"]
         for step in steps
     ]
-    _table(f"a cut of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
+    _table(f"a checkpoint of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
     longest = max(steps, key=lambda step: step.longest_ms)
     print(
         f"longest step: {longest.longest_ms:.1f} ms of processor time ({longest.name}); "
@@ -407,17 +413,19 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--seconds", type=float, default=60.0, help="how long keys are overwritten (default 60)"
     )
-    parser.add_argument("--runs", type=int, default=16, help="pairs with and without cuts (default 16)")
+    parser.add_argument(
+        "--runs", type=int, default=16, help="pairs with and without checkpoints (default 16)"
+    )
     parser.add_argument(
         "--snapshot-log-bytes",
         default="64MiB",
-        help="the nodes' setting for these (default 64MiB, as theirs); with less log cuts come oftener",
+        help="the nodes' setting for these (default 64MiB, as theirs); with less log checkpoints come oftener",
     )
     parser.add_argument(
         "--run-seconds",
         type=float,
         default=6.0,
-        help="length of one side of a pair (default 6: one or two cuts on every node)",
+        help="length of one side of a pair (default 6: one or two checkpoints on every node)",
     )
     parser.add_argument("--only", choices=PARTS, action="append", help="do this part; may be repeated")
     parser.add_argument(

@@ -161,7 +161,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The log of {{ $labels.instance }} takes {{ $value | humanize1024 }}B"
-          description: "It is shortened when the state is durable and followers have it. A state may be on its way to a slow follower; else see whether cuts are written."
+          description: "It is shortened when the state is durable and followers have it. A state may be on its way to a slow follower; else see whether checkpoints are written."
 
       - alert: BalsadbChangeStuck
         expr: max by (job) (balsadb_change_in_progress) == 1

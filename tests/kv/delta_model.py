@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
 from balsadb.kv.cell import Cell
-from balsadb.kv.cut import Cut
+from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.deadlines import make_hint, split_hint
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.names import NAMED
@@ -50,23 +50,23 @@ def records(cells: Iterable[tuple[bytes, Cell | None]]) -> dict[bytes, Any]:
 
 
 def cells(records: Mapping[bytes, Record | None]) -> dict[bytes, Cell | None]:
-    """Return records as the changes of a cut hold them."""
+    """Return records as the changes of a checkpoint hold them."""
     return {
         key: None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 1)
         for key, record in records.items()
     }
 
 
-def write(base: Any, cut: Cut) -> None:
-    """Write a counted cut to a base, as one batch."""
+def write(base: Any, checkpoint: Checkpoint) -> None:
+    """Write a counted checkpoint to a base, as one batch."""
     batch = base.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     base.write(batch)
 
 
 class DeltaModel(RuleBasedStateMachine):
-    """Any history of changes, looks, cuts and new starts."""
+    """Any history of changes, looks, checkpoints and new starts."""
 
     new_base: Callable[[], Any]
     """Makes an empty base that is written by batches."""
@@ -81,7 +81,7 @@ class DeltaModel(RuleBasedStateMachine):
         self.hints: set[bytes] = set()
         """The hints it must hold."""
         self.frozen: list[tuple[dict[bytes, Any], set[bytes]]] = []
-        """What it held at each cut that is not written."""
+        """What it held at each checkpoint that is not written."""
         self.written_hints: set[bytes] = set()
         self.written: dict[bytes, Any] = {}
         """What the base must hold."""
@@ -182,30 +182,30 @@ class DeltaModel(RuleBasedStateMachine):
         assert list(self.store.sorted_items()) == sorted(self.model.items())
         assert list(self.store) == sorted(self.model)
 
-    @precondition(lambda self: len(self.store.cuts) < 3)
+    @precondition(lambda self: len(self.store.checkpoints) < 3)
     @rule()
     def freeze(self) -> None:
         changed = self.store.changed_keys
-        cut = self.store.freeze(bookkeeping(self.revision))
-        assert (len(cut.changes), self.store.changed_keys, self.store.changed_bytes) == (changed, 0, 0)
+        checkpoint = self.store.freeze(bookkeeping(self.revision))
+        assert (len(checkpoint.changes), self.store.changed_keys, self.store.changed_bytes) == (changed, 0, 0)
         self.frozen.append((dict(self.model), set(self.hints)))
 
-    @precondition(lambda self: self.store.cuts)
+    @precondition(lambda self: self.store.checkpoints)
     @rule()
     def count_a_slice(self) -> None:
-        self.store.count(self.store.cuts[0])
+        self.store.count(self.store.checkpoints[0])
 
-    @precondition(lambda self: self.store.cuts)
+    @precondition(lambda self: self.store.checkpoints)
     @rule()
-    def write_the_oldest_cut(self) -> None:
-        store, cut = self.store, self.store.cuts[0]
-        while store.count(cut):
+    def write_the_oldest_checkpoint(self) -> None:
+        store, checkpoint = self.store, self.store.checkpoints[0]
+        while store.count(checkpoint):
             pass
-        write(self.base, cut)
-        store.written(cut)
+        write(self.base, checkpoint)
+        store.written(checkpoint)
         self.written, self.written_hints = self.frozen.pop(0)
         assert self.base.hints(b"", 1_000) == sorted(self.written_hints)
-        assert cut.bookkeeping.keys == len(self.written)
+        assert checkpoint.bookkeeping.keys == len(self.written)
         assert list(self.base.sorted_items()) == sorted(self.written.items())
 
     @precondition(lambda self: self.written)
@@ -216,13 +216,15 @@ class DeltaModel(RuleBasedStateMachine):
         self.frozen = []
         self.ahead = None  # a replica takes nothing that it asked for before an install
         self.model, self.hints = dict(self.written), set(self.written_hints)
-        assert (self.store.changed_keys, self.store.changed_bytes, len(self.store.cuts)) == (0, 0, 0)
+        assert (self.store.changed_keys, self.store.changed_bytes, len(self.store.checkpoints)) == (0, 0, 0)
 
     @invariant()
     def what_is_kept_in_memory_without_need_is_bounded(self) -> None:
         store = getattr(self, "store", None)
         if store is not None:
             assert store._cached_bytes <= self.cache_bytes or store._clears
-            needed = {key for cut in store.cuts for key in cut.changes} | set(store._changes)
+            needed = {key for checkpoint in store.checkpoints for key in checkpoint.changes} | set(
+                store._changes
+            )
             kept = {key for group, _, _ in store._cached for key in group} | set(store._read)
             assert set(in_memory(store)) <= needed | kept

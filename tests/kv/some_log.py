@@ -1,4 +1,5 @@
-"""A log of all kinds of entries, drawn from a seed, for machines that are cut and put together again."""
+"""A log of all kinds of entries, drawn from a seed, for machines that are checkpointed and put together
+again."""
 
 from __future__ import annotations
 

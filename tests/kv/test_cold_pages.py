@@ -25,11 +25,11 @@ def base() -> MemoryBase:
         [b"RPUSH", b"l", *[b"%d" % number for number in range(20_000)]],
     ]
     machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands))
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
     batch = base.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     base.write(batch)
     return base

@@ -99,8 +99,8 @@ def test_a_large_reply_is_gone_when_its_session_has_forgotten_it(newest):
     assert sys.getrefcount(note) == 2
 
 
-def test_a_note_that_its_session_forgot_still_serves_a_cut_that_has_it(newest):
-    """The cut is written bit by bit, between later entries."""
+def test_a_note_that_its_session_forgot_still_serves_a_checkpoint_that_has_it(newest):
+    """The checkpoint is written bit by bit, between later entries."""
     note = run(newest)
     note.wanted = False
     later(newest, ENTRIES_MAX + 2)

@@ -8,7 +8,7 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from balsadb.errors import InvariantError
 from balsadb.kv import deadlines, delta
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.memory import MemoryBase
 from kv.delta_model import DeltaModel, bookkeeping, in_memory, records, write
@@ -32,11 +32,11 @@ class Watched(MemoryBase):
 
 def written(store, base) -> None:
     """Bring everything to the base."""
-    cut = store.freeze(bookkeeping(1))
-    while store.count(cut):
+    checkpoint = store.freeze(bookkeeping(1))
+    while store.count(checkpoint):
         pass
-    write(base, cut)
-    store.written(cut)
+    write(base, checkpoint)
+    store.written(checkpoint)
 
 
 @pytest.fixture
@@ -84,7 +84,9 @@ def test_what_is_overwritten_is_not_looked_up(base):
     assert base.looks == [b"a", b"b"]
 
 
-def test_keys_set_blindly_are_counted_when_their_cut_is_built_and_every_later_cut_learns_of_it(base):
+def test_keys_set_blindly_are_counted_when_their_checkpoint_is_built_and_every_later_checkpoint_learns_of_it(
+    base,
+):
     store = store_over(base, a=b"1", b=b"2")
     store.put(b"a", (b"x", 2, 0))
     first = store.freeze(bookkeeping(2))
@@ -103,12 +105,12 @@ def test_counting_goes_by_slices(base, monkeypatch):
     store = store_over(base, a=b"1", b=b"2", c=b"3")
     for key in (b"a", b"b", b"c", b"d", b"e"):
         store.put(key, (b"x", 2, 0))
-    cut = store.freeze(bookkeeping(2))
+    checkpoint = store.freeze(bookkeeping(2))
     looks = []
-    while store.count(cut):
+    while store.count(checkpoint):
         looks.append(len(base.looks))
     assert looks == [2, 4]
-    assert cut.bookkeeping.keys == 5
+    assert checkpoint.bookkeeping.keys == 5
 
 
 def test_a_key_is_read_from_the_base_once(base):
@@ -117,7 +119,7 @@ def test_a_key_is_read_from_the_base_once(base):
     assert base.looks == [b"a", b"none"]
 
 
-def test_what_a_written_cut_changed_stays_in_memory_as_long_as_it_fits(base):
+def test_what_a_written_checkpoint_changed_stays_in_memory_as_long_as_it_fits(base):
     store = DeltaStore(base, 0, 1_000_000)
     store.put(b"a", (b"1", 1, 0))
     store.put(b"b", (b"2", 1, 1))
@@ -159,7 +161,7 @@ def test_large_values_that_are_read_make_room_by_as_much_as_they_take(base):
         assert held < 6_100_000
 
 
-def test_without_room_a_written_cut_is_forgotten_but_what_changed_since_is_not(base):
+def test_without_room_a_written_checkpoint_is_forgotten_but_what_changed_since_is_not(base):
     store = DeltaStore(base, 0, 0)
     store.put(b"a", (b"1", 1, 0))
     store.put(b"b", (b"1", 1, 1))
@@ -174,7 +176,7 @@ def test_without_room_a_written_cut_is_forgotten_but_what_changed_since_is_not(b
     assert base.looks == [b"b"]
 
 
-def test_what_lies_in_a_frozen_cut_is_never_forgotten(base, monkeypatch):
+def test_what_lies_in_a_frozen_checkpoint_is_never_forgotten(base, monkeypatch):
     """The base does not have it yet: a look there would answer with the past."""
     monkeypatch.setattr(delta, "READ_GENERATION_BYTES", 1)
     store = store_over(base, cache_bytes=0, a=b"old", b=b"old")
@@ -265,13 +267,13 @@ def test_nothing_is_known_to_be_on_disk_after_everything_was_cleared_or_replaced
     assert len(store) == 2
 
 
-def test_a_frozen_cut_does_not_change_any_more(base):
+def test_a_frozen_checkpoint_does_not_change_any_more(base):
     store = DeltaStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
-    cut = store.freeze(bookkeeping(1))
+    checkpoint = store.freeze(bookkeeping(1))
     store.put(b"a", (b"2", 2, 0))
     store.put(b"b", (b"2", 2, 1))
-    assert (cut.index, records(cut.changes.items())) == (1, {b"a": (b"1", 1, 0)})
+    assert (checkpoint.index, records(checkpoint.changes.items())) == (1, {b"a": (b"1", 1, 0)})
 
 
 def test_a_record_stays_as_it_was_read_when_its_key_is_set_again(base):
@@ -283,7 +285,7 @@ def test_a_record_stays_as_it_was_read_when_its_key_is_set_again(base):
     assert (former, store.get(b"a")) == ((b"1", 1, 0), (b"2", 2, 0, 99))
 
 
-def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_cut(base):
+def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_checkpoint(base):
     store = DeltaStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
     first = store._part(b"a")[b"a"]
@@ -294,7 +296,7 @@ def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_cut(ba
     assert store._part(b"a")[b"a"] is store._changes[b"a"] is not first
 
 
-def test_the_size_of_a_cut_counts_every_write_to_it(base):
+def test_the_size_of_a_checkpoint_counts_every_write_to_it(base):
     store = DeltaStore(base, 0, 1_000)
     for _ in range(3):
         store.put(b"key", (b"value", 1, 0))
@@ -304,16 +306,16 @@ def test_the_size_of_a_cut_counts_every_write_to_it(base):
     assert store.freeze(bookkeeping(1)).size == 27
 
 
-def test_only_the_oldest_cut_is_written_next(base):
+def test_only_the_oldest_checkpoint_is_written_next(base):
     store = DeltaStore(base, 0, 1_000)
     store.freeze(bookkeeping(1))
     second = store.freeze(bookkeeping(2))
-    with pytest.raises(InvariantError, match="the cut at 2 is written and is not the oldest"):
+    with pytest.raises(InvariantError, match="the checkpoint at 2 is written and is not the oldest"):
         store.written(second)
 
 
 def test_another_base_takes_the_place_of_everything(base):
-    """Rule C4: pending cut, delta and cache of the old state are discarded."""
+    """Rule C4: pending checkpoint, delta and cache of the old state are discarded."""
     store = store_over(base, a=b"1")
     store.put(b"b", (b"2", 2, 0))
     store.freeze(bookkeeping(2))
@@ -322,7 +324,7 @@ def test_another_base_takes_the_place_of_everything(base):
     other = Watched()
     store_over(other, z=b"26")
     store.restore(other, 1)
-    assert (len(store), store.changed_keys, store.changed_bytes, list(store.cuts)) == (1, 0, 0, [])
+    assert (len(store), store.changed_keys, store.changed_bytes, list(store.checkpoints)) == (1, 0, 0, [])
     assert list(store.sorted_items()) == [(b"z", (b"26", 1, 0))]
     assert [store.get(key) for key in (b"a", b"b", b"c")] == [None] * 3
     assert store.get(b"z") == (b"26", 1, 0)

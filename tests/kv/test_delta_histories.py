@@ -18,7 +18,7 @@ STEPS = 500
 
 
 class History:
-    """One store beside a dict, as a server uses it: cuts and reads ahead in worker threads."""
+    """One store beside a dict, as a server uses it: checkpoints and reads ahead in worker threads."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -30,7 +30,7 @@ class History:
         self.clears = choice([0, 0, 1])
         self.model: dict[bytes, Any] = {}
         self.frozen: list[dict[bytes, Any]] = []
-        """What the model was at each cut that is not written."""
+        """What the model was at each checkpoint that is not written."""
         self.revision = 0
         self.ahead: Any = None
         self.counting: Any = None
@@ -79,27 +79,27 @@ class History:
         self.model.clear()
 
     def freeze(self) -> None:
-        if len(self.store.cuts) < 4:
+        if len(self.store.checkpoints) < 4:
             self.store.freeze(bookkeeping(self.revision))
             self.frozen.append(dict(self.model))
 
     def count(self) -> None:
-        """A worker counts some keys of the oldest cut, and tells later."""
+        """A worker counts some keys of the oldest checkpoint, and tells later."""
         if self.counting is not None:
             self.store.counted(*self.counting)
             self.counting = None
-        elif self.frozen and (keys := self.store.uncounted(self.store.cuts[0])):
-            self.counting = (self.store.cuts[0], keys, self.base.count_present(keys))
+        elif self.frozen and (keys := self.store.uncounted(self.store.checkpoints[0])):
+            self.counting = (self.store.checkpoints[0], keys, self.base.count_present(keys))
 
     def write(self) -> None:
         if not self.frozen or self.counting is not None:
             return
-        cut, held = self.store.cuts[0], self.frozen.pop(0)
-        while self.store.count(cut):
+        checkpoint, held = self.store.checkpoints[0], self.frozen.pop(0)
+        while self.store.count(checkpoint):
             pass
-        write(self.base, cut)
-        self.store.written(cut)
-        assert cut.bookkeeping.keys == len(held)
+        write(self.base, checkpoint)
+        self.store.written(checkpoint)
+        assert checkpoint.bookkeeping.keys == len(held)
         assert dict(self.base.sorted_items()) == held
 
     def read_ahead(self) -> None:

@@ -1,4 +1,4 @@
-"""What takes long for a large cut is done a slice at a time, or elsewhere."""
+"""What takes long for a large checkpoint is done a slice at a time, or elsewhere."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import gc
 
 from balsadb.kv import delta, discarded
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
-from balsadb.kv.cut import SLICE_KEYS, Cut
+from balsadb.kv.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.delta import COUNTED_KEYS, DeltaStore
 from balsadb.kv.memory import MemoryBase
@@ -24,12 +24,12 @@ def set_keys(store: DeltaStore, revision: int) -> None:
         store.put(b"key:%d" % number, (b"v", revision, 0))
 
 
-def write(store: DeltaStore, base: MemoryBase, cut: Cut) -> None:
+def write(store: DeltaStore, base: MemoryBase, checkpoint: Checkpoint) -> None:
     batch = base.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     base.write(batch)
-    store.written(cut)
+    store.written(checkpoint)
 
 
 def known(store: DeltaStore) -> int:
@@ -37,7 +37,7 @@ def known(store: DeltaStore) -> int:
     return sum(store.is_resident(b"key:%d" % number) for number in range(KEYS))
 
 
-def test_a_large_cut_is_forgotten_a_slice_at_a_time():
+def test_a_large_checkpoint_is_forgotten_a_slice_at_a_time():
     base = MemoryBase()
     store = DeltaStore(base, 0, 0)
     set_keys(store, 1)
@@ -50,7 +50,7 @@ def test_a_large_cut_is_forgotten_a_slice_at_a_time():
     assert store.get(b"key:7") == (b"v", 1, 0)
 
 
-def test_what_changes_while_a_cut_is_being_forgotten_stays():
+def test_what_changes_while_a_checkpoint_is_being_forgotten_stays():
     base = MemoryBase()
     store = DeltaStore(base, 0, 0)
     set_keys(store, 1)
@@ -74,8 +74,9 @@ def test_a_new_base_is_not_mixed_with_what_was_still_to_be_forgotten():
     assert known(store) == KEYS
 
 
-def overwritten_blindly() -> tuple[DeltaStore, Cut, MemoryBase]:
-    """A store that has overwritten all keys of its base without a look, in a cut that is to be counted."""
+def overwritten_blindly() -> tuple[DeltaStore, Checkpoint, MemoryBase]:
+    """A store that has overwritten all keys of its base without a look, in a checkpoint that is to be
+    counted."""
     base = MemoryBase()
     before = DeltaStore(base, 0, 0)
     set_keys(before, 1)
@@ -86,26 +87,26 @@ def overwritten_blindly() -> tuple[DeltaStore, Cut, MemoryBase]:
 
 
 def test_keys_that_were_looked_up_elsewhere_are_counted_once():
-    store, cut, base = overwritten_blindly()
+    store, checkpoint, base = overwritten_blindly()
     slices = 0
-    while keys := store.uncounted(cut):
-        store.counted(cut, keys, base.count_present(keys))
+    while keys := store.uncounted(checkpoint):
+        store.counted(checkpoint, keys, base.count_present(keys))
         slices += 1
     assert slices == KEYS // COUNTED_KEYS
-    assert cut.bookkeeping.keys == len(store) == KEYS
+    assert checkpoint.bookkeeping.keys == len(store) == KEYS
 
 
 def test_keys_that_somebody_has_counted_meanwhile_are_not_counted_again():
-    store, cut, base = overwritten_blindly()
-    keys = store.uncounted(cut)
+    store, checkpoint, base = overwritten_blindly()
+    keys = store.uncounted(checkpoint)
     present = base.count_present(keys)
     assert len(store) == KEYS
-    store.counted(cut, keys, present)
-    assert cut.bookkeeping.keys == len(store) == KEYS
+    store.counted(checkpoint, keys, present)
+    assert checkpoint.bookkeeping.keys == len(store) == KEYS
 
 
 def test_reading_alone_keeps_memory_within_the_bound():
-    """No client writes and no cut is made, so nothing but the reads themselves makes room."""
+    """No client writes and no checkpoint is made, so nothing but the reads themselves makes room."""
     base = MemoryBase()
     before = DeltaStore(base, 0, 0)
     keys = [b"key:%d" % number for number in range(16 * SLICE_KEYS)]
@@ -126,7 +127,7 @@ def hint_all(store: DeltaStore) -> None:
     store.hint(make_hint(5, b"key:1"), True)
 
 
-def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_cut():
+def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoint():
     """Rule S5: no loop over the keys, in memory or on disk."""
     base = MemoryBase()
     store = DeltaStore(base, 0, 0)
@@ -136,27 +137,27 @@ def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_cut():
     store.clear()
     store.put(b"after", (b"v", 2, 0))
     assert (store.changed_keys, len(store), store.get(b"key:7")) == (1, 1, None)
-    cut = store.freeze(bookkeeping(2))
-    assert (len(cut.changes), len(cut.hints), cut.cleared) == (1, 0, True)
-    write(store, base, cut)
+    checkpoint = store.freeze(bookkeeping(2))
+    assert (len(checkpoint.changes), len(checkpoint.hints), checkpoint.cleared) == (1, 0, True)
+    write(store, base, checkpoint)
     assert list(base.records) == [b"after"]
     assert base.hint_set == set()
-    assert cut.bookkeeping.keys == 1
+    assert checkpoint.bookkeeping.keys == 1
     while store.trim():
         pass
     assert store.get(b"key:7") is None
 
 
-def test_keys_that_a_cut_counts_late_don_t_count_after_all_were_removed():
-    """The cut before counts for itself, and the one with the mark begins with nothing."""
-    store, cut, base = overwritten_blindly()
+def test_keys_that_a_checkpoint_counts_late_don_t_count_after_all_were_removed():
+    """The checkpoint before counts for itself, and the one with the mark begins with nothing."""
+    store, checkpoint, base = overwritten_blindly()
     store.clear()
     store.put(b"after", (b"v", 3, 0))
     later = store.freeze(bookkeeping(3))
-    while keys := store.uncounted(cut):
-        store.counted(cut, keys, base.count_present(keys))
-    assert (cut.bookkeeping.keys, later.bookkeeping.keys, len(store)) == (KEYS, 1, 1)
-    write(store, base, cut)
+    while keys := store.uncounted(checkpoint):
+        store.counted(checkpoint, keys, base.count_present(keys))
+    assert (checkpoint.bookkeeping.keys, later.bookkeeping.keys, len(store)) == (KEYS, 1, 1)
+    write(store, base, checkpoint)
     assert store.get(b"key:7") is None
     write(store, base, later)
     assert len(base.records) == 1

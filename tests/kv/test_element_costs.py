@@ -11,8 +11,8 @@ import pytest
 
 from balsadb.kv.batch import encode_batch
 from balsadb.kv.bookkeeping import decode_bookkeeping
+from balsadb.kv.checkpoint import SLICE_KEYS
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.cut import SLICE_KEYS
 from balsadb.kv.discarded import PAGE_WORK
 from balsadb.kv.features import TYPES
 from balsadb.kv.machine import StateMachine
@@ -41,13 +41,13 @@ def filled(kind: str, elements: int) -> list[bytes]:
     return [b"ZADD", b"key", *[word for n in range(elements) for word in (b"%d" % n, member(n))]]
 
 
-def write_cut(machine: StateMachine, base: MemoryBase) -> MemoryBatch:
+def write_checkpoint(machine: StateMachine, base: MemoryBase) -> MemoryBatch:
     """Write what has changed, and return it."""
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
     batch = base.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     base.write(batch)
     return batch
@@ -59,7 +59,7 @@ def stored(kind: str, elements: int) -> MemoryBase:
     machine, base = StateMachine([1]), MemoryBase()
     commands = [[RAISE_LEVEL, b"%d" % TYPES], [b"SET", b"other", b"value"], filled(kind, elements)]
     assert machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands)).ran
-    write_cut(machine, base)
+    write_checkpoint(machine, base)
     return base
 
 
@@ -87,7 +87,7 @@ def test_one_changed_element_writes_a_leaf_and_the_branches_above(kind: str) -> 
     for elements in (100, MANY):
         machine, base = opened(kind, elements)
         assert machine.apply_commands(2, 1, 2, payload).ran
-        batch = write_cut(machine, base)
+        batch = write_checkpoint(machine, base)
         written.append(sum(len(name) + len(data or b"") for name, data in batch.changes))
         # The key's own record, and on each of two levels a page, which may have been split.
         assert len(batch.changes) <= 1 + 2 * 2 * LEAVES[kind]
@@ -103,7 +103,7 @@ def test_a_whole_collection_goes_in_a_few_steps(command: str) -> None:
     machine, base = opened("set", MANY)
     assert machine.apply_commands(2, 1, 2, encode_batch(1, 1, 2, [command.encode().split()])).ran
     assert machine.store.changed_keys <= 2
-    batch = write_cut(machine, base)
+    batch = write_checkpoint(machine, base)
     assert len(batch.changes) <= 2
     assert batch.cleared or len(batch.dropped) <= 1
     pages = [name for name in base.records if name.startswith(NAMED)]

@@ -241,8 +241,8 @@ def test_what_is_wanted_belongs_to_the_state(fed):
     before = fed.machine.digest()
     fed.do("CONFIG.EVENTS KEA")
     assert fed.machine.digest() != before
-    cut = fed.machine.freeze()
-    found = StateMachine((), MemoryBase(), decode_bookkeeping(encode_bookkeeping(cut.bookkeeping)))
+    checkpoint = fed.machine.freeze()
+    found = StateMachine((), MemoryBase(), decode_bookkeeping(encode_bookkeeping(checkpoint.bookkeeping)))
     assert show_classes(found.events) == b"AKE"
 
 

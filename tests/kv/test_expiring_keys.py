@@ -38,18 +38,18 @@ class Timed(Fed):
         """Go on from what is on the disk, everything being there."""
         base = self.machine.store.base
         self.machine.freeze()
-        write_cuts(self.machine)
+        write_checkpoints(self.machine)
         self.machine = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data), cache_bytes)
 
 
-def write_cuts(machine: StateMachine) -> None:
+def write_checkpoints(machine: StateMachine) -> None:
     store = machine.store
-    while store.cuts:
-        cut = store.cuts[0]
-        while store.count(cut):
+    while store.checkpoints:
+        checkpoint = store.checkpoints[0]
+        while store.count(checkpoint):
             pass
-        write(store.base, cut)
-        store.written(cut)
+        write(store.base, checkpoint)
+        store.written(checkpoint)
 
 
 @pytest.fixture
@@ -323,7 +323,7 @@ def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_byte
         elif step == "freeze":
             timed.machine.freeze()
         elif step == "write":
-            write_cuts(timed.machine)
+            write_checkpoints(timed.machine)
         elif step == "restart":
             timed.restart(cache_bytes)
         else:
@@ -340,7 +340,7 @@ def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_byte
 
 @pytest.mark.usefixtures("few_per_entry")
 @pytest.mark.parametrize("seed", range(10))
-def test_machines_that_cut_at_different_entries_hold_the_same_after_each(seed):
+def test_machines_that_checkpoint_at_different_entries_hold_the_same_after_each(seed):
     """Also while more is due than an entry removes: which keys those are must not depend on memory."""
     draw = random.Random(seed)
     machines = [StateMachine([1], MemoryBase(), None, cache) for cache in (0, 500, 1_000_000)]
@@ -364,7 +364,7 @@ def test_machines_that_cut_at_different_entries_hold_the_same_after_each(seed):
         for one in machines[: draw.randrange(4)]:
             one.freeze()
             if draw.random() < 0.7:
-                write_cuts(one)
+                write_checkpoints(one)
         assert len({one.digest() for one in machines}) == 1
 
 

@@ -20,7 +20,7 @@ from balsadb.kv.scripts import Scripts
 
 from .conftest import Fed
 from .test_against_redis import Redis
-from .test_machine_cuts import write_all
+from .test_machine_checkpoints import write_all
 
 GET = b"redis.register_function{function_name = 'read', flags = {'no-writes'}, callback = function(keys) " + (
     b"return redis.call('GET', keys[1]) end}"
@@ -104,7 +104,7 @@ def test_there_is_a_limit_for_all_together(fed):
     assert fed.do("FCALL write 1 k v") == "-ERR Function not found"
 
 
-def test_they_are_in_cuts_and_digests(fed):
+def test_they_are_in_checkpoints_and_digests(fed):
     other = Fed()
     for machine in fed, other:
         machine.do(f"RAFT.LEVEL {NEWEST}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.kv.bookkeeping import encode_bookkeeping
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.memory import MemoryBase
 from kv.delta_model import bookkeeping
 

@@ -15,7 +15,7 @@ from balsadb.kv.commands import scans
 from balsadb.kv.cursors import Cursors
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
-from kv.test_expiring_keys import Timed, write_cuts
+from kv.test_expiring_keys import Timed, write_checkpoints
 
 
 def scan_all(asked, *words: bytes, count: bytes = b"3") -> list[bytes]:
@@ -130,7 +130,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(
             case 1:
                 timed.machine.freeze()
             case 2:
-                write_cuts(timed.machine)
+                write_checkpoints(timed.machine)
             case 3:
                 timed.do([b"SET", draw.choice(sorted(constant)), b"w"])
             case _:

@@ -61,13 +61,13 @@ def timed() -> Timed:
 
 
 def reborn(machine: StateMachine, base: MemoryBase | None = None) -> StateMachine:
-    """The machine that a start makes of a cut of this one."""
+    """The machine that a start makes of a checkpoint of this one."""
     base = MemoryBase() if base is None else base
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
-    write(base, cut)
-    machine.store.written(cut)
+    write(base, checkpoint)
+    machine.store.written(checkpoint)
     copy = base.copy()
     return StateMachine([1, 2, 3], copy, decode_bookkeeping(copy.data))
 
@@ -404,7 +404,7 @@ class TestExpiry:
         assert len(sessions) == 1
         assert timed.machine.next_deadline_ms == timed.now_ms + round_up(TTL)
 
-    def test_a_machine_put_together_from_a_cut_removes_the_same_at_the_same_entries(self, timed):
+    def test_a_machine_put_together_from_a_checkpoint_removes_the_same_at_the_same_entries(self, timed):
         draw = random.Random(3)
         ids = timed.batch(*(f"SESSION OPEN n{n} {draw.choice((5_000, 5_100, 9_000))}" for n in range(3_000)))
         for id in draw.sample(ids, 1_500):
@@ -420,36 +420,36 @@ class TestExpiry:
         assert len(timed.machine.sessions) == 0
 
 
-class TestCuts:
-    def test_a_cut_holds_the_sessions_as_of_its_index(self, timed):
+class TestCheckpoints:
+    def test_a_checkpoint_holds_the_sessions_as_of_its_index(self, timed):
         id = timed.open()
         timed.do(f"ONCE {id} 1 1 INCR k")
         digest = timed.machine.digest()
-        cut = timed.machine.freeze()
+        checkpoint = timed.machine.freeze()
         timed.do(f"ONCE {id} 2 2 INCR k")
         timed.do(f"SESSION CLOSE {id}")
         base = MemoryBase()
-        while timed.machine.store.count(cut):
+        while timed.machine.store.count(checkpoint):
             pass
-        write(base, cut)
+        write(base, checkpoint)
         assert StateMachine([1], base, decode_bookkeeping(base.data)).digest() == digest
 
-    def test_a_cut_writes_only_what_changed(self, timed):
+    def test_a_checkpoint_writes_only_what_changed(self, timed):
         base = MemoryBase()
         ids = [timed.open(f"n{n}") for n in range(50)]
         reborn(timed.machine, base)
         timed.do(f"ONCE {ids[7]} 1 1 INCR k")
         timed.do(f"SESSION CLOSE {ids[8]}")
         assert timed.machine.changed_keys == 3
-        cut = timed.machine.freeze()
-        assert {id: session is None for id, session in cut.sessions.items()} == {
+        checkpoint = timed.machine.freeze()
+        assert {id: session is None for id, session in checkpoint.sessions.items()} == {
             ids[7].encode(): False,
             ids[8].encode(): True,
         }
         assert timed.machine.changed_keys == timed.machine.changed_bytes == 0
         assert len(base.stored_sessions) == 50
 
-    def test_sessions_make_a_cut_due_as_keys_do(self, timed):
+    def test_sessions_make_a_checkpoint_due_as_keys_do(self, timed):
         id = timed.open()
         before = timed.machine.changed_bytes
         timed.do([b"SET", b"k", b"v" * 10_000])
@@ -497,7 +497,7 @@ STEPS = st.lists(
         st.tuples(st.just("close"), st.integers(0, 2)),
         st.tuples(st.just("wait"), st.integers(1, TTL)),
         st.tuples(st.just("term")),
-        st.tuples(st.just("cut")),
+        st.tuples(st.just("checkpoint")),
     ),
     max_size=60,
 )
@@ -583,7 +583,7 @@ def test_whatever_is_sent_runs_as_in_the_model(steps):
 
 
 @pytest.mark.slow
-def test_a_hundred_thousand_sessions_take_bounded_memory_and_their_cuts_bounded_work(capsys):
+def test_a_hundred_thousand_sessions_take_bounded_memory_and_their_checkpoints_bounded_work(capsys):
     machine, count = StateMachine([1]), 100_000
     tracemalloc.start()
     ids = []

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from balsadb.kv.cut import decode_record, encode_record
+from balsadb.kv.checkpoint import decode_record, encode_record
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.pages import HASH, LIST, Branch, Collection, Leaf
 from balsadb.kv.tree import ABSENT, BRANCH_ITEMS, LEAF_ITEMS, Tree
@@ -129,14 +129,14 @@ def test_frozen_pages_never_change():
     tree = Tree(space, space.own(KEY, HASH))
     for number in range(1_000):
         tree.put(b"%d" % number, b"old")
-    cut = machine.store.freeze(machine.freeze().bookkeeping)
-    first = machine.store.cuts[0]
+    checkpoint = machine.store.freeze(machine.freeze().bookkeeping)
+    first = machine.store.checkpoints[0]
     before = {name: encode_record(cell.record()) for name, cell in first.changes.items()}
     tree = Tree(space, space.own(KEY, HASH))
     for number in range(0, 2_000, 3):
         tree.put(b"%d" % number, b"new")
     assert {name: encode_record(cell.record()) for name, cell in first.changes.items()} == before
-    assert not cut.changes
+    assert not checkpoint.changes
 
 
 def test_record_of_a_collection_comes_back():

@@ -20,7 +20,7 @@ from balsadb.kv.memory import MemoryBase
 from balsadb.kv.rights import Rights, is_known
 from balsadb.kv.users import Users
 from kv.conftest import Fed, plain, words
-from kv.test_machine_cuts import write_all
+from kv.test_machine_checkpoints import write_all
 
 SALT = b"s" * 16
 HASH = b"scrypt:" + b"0" * 32 + b":" + b"1" * 64
@@ -325,10 +325,10 @@ def test_everything_about_users_is_bounded(monkeypatch):
     assert found.change(b"bob", [b"~a long pattern"], SALT, 1).text.startswith(b"ERR all users together")
 
 
-# ------------------------------------------------------------------ cuts, digests, formats
+# ------------------------------------------------------------------ checkpoints, digests, formats
 
 
-def test_users_and_the_owners_of_sessions_survive_a_cut(ruled):
+def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
     base = MemoryBase()
     machine = ruled.machine = StateMachine([1, 2, 3], base)
     ruled.set_user("alice", "on +@all ~*")

@@ -1,4 +1,4 @@
-"""A cluster in memory whose nodes make cuts, compact their logs and send each other their states."""
+"""A cluster in memory whose nodes make checkpoints, compact their logs and send each other their states."""
 
 from __future__ import annotations
 
@@ -131,8 +131,8 @@ class SnapshotCluster(Cluster):
         if len(server.disk.state) >= least:
             server.wanted.append(follower)
 
-    def cut_state(self, node_id: NodeId, index: Index | None = None) -> Index:
-        """Make a durable cut as of `index`, or of what is applied and on the own disk (rule C3)."""
+    def checkpoint_state(self, node_id: NodeId, index: Index | None = None) -> Index:
+        """Make a durable checkpoint as of `index`, or of what is applied and on the own disk (rule C3)."""
         server = self.servers[node_id]
         node = server.up
         index = min(node.applied_index, node.durable_index) if index is None else index
@@ -142,9 +142,9 @@ class SnapshotCluster(Cluster):
         return index
 
     def compact(self, node_id: NodeId, index: Index | None = None) -> None:
-        """Make a durable cut and let the log before it go."""
+        """Make a durable checkpoint and let the log before it go."""
         server = self.servers[node_id]
-        server.up.compact(self.cut_state(node_id, index))
+        server.up.compact(self.checkpoint_state(node_id, index))
         self.check(server)
         self.pump(server)
 

@@ -166,7 +166,7 @@ def test_a_follower_goes_on_right_behind_the_state_it_was_sent():
 
 def test_entries_that_the_state_includes_are_not_sent_though_the_log_still_has_them():
     cluster = behind(compacted=5)
-    cluster.cut_state(1, 9)
+    cluster.checkpoint_state(1, 9)
     until_wanted(cluster)
     cluster.sent.clear()
     assert cluster.send_states(1) == [3]
@@ -479,7 +479,7 @@ def test_compaction_names_no_commit_beyond_what_is_written():
     node = cluster.node(3)
     cluster.deliver(Append(1, 3, 1, 4, 1, 4, 0, ()))
     cluster.pump(cluster.servers[3])
-    cluster.cut_state(3, 4)
+    cluster.checkpoint_state(3, 4)
     more = [e.encoded for e in entries_of([1] * 9)[4:]]
     cluster.deliver(Append(1, 3, 1, 4, 1, 9, 0, tuple(more)))
     assert node.commit_index == 9
@@ -614,7 +614,8 @@ def test_the_same_entries_may_have_been_asked_back_twice(index):
 
 
 class SnapshotChaos(Chaos):
-    """Random runs in which nodes also cut, compact, and install what others send, late or never."""
+    """Random runs in which nodes also make checkpoints, compact, and install what others send, late or
+    never."""
 
     def __init__(self, seed: int, options) -> None:
         super().__init__(seed, options)
@@ -630,18 +631,18 @@ class SnapshotChaos(Chaos):
         self.weights |= {
             self.propose: 10,
             self.split: self.random.choice([0.5, 1]),
-            self.cut_and_compact: self.random.choice([5, 10, 20]),
+            self.checkpoint_and_compact: self.random.choice([5, 10, 20]),
             self.leave_behind: 2,
             self.send: 10,
             self.arrive: self.random.choice([2, 10]),
         }
 
-    def cut_and_compact(self, server: SnapshotServer | None = None) -> None:
+    def checkpoint_and_compact(self, server: SnapshotServer | None = None) -> None:
         server = server or self.any()
         if server is None:
             return
         node, draw = server.up, self.random
-        index = self.cluster.cut_state(server.id)
+        index = self.cluster.checkpoint_state(server.id)
         if index > node.first_index:
             node.compact(draw.randint(node.first_index, index) if draw.random() < 0.5 else index)
             self.cluster.check(server)
@@ -659,7 +660,7 @@ class SnapshotChaos(Chaos):
             if (server := self.any()) is not None:
                 self.cluster.pump(server)
         if leader.id not in self.paused:
-            self.cut_and_compact(self.cluster.servers[leader.id])
+            self.checkpoint_and_compact(self.cluster.servers[leader.id])
 
     def send(self) -> None:
         for server in self.cluster.running():

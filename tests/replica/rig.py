@@ -14,7 +14,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from kv.delta_model import write as write_cut
+from kv.delta_model import write as write_checkpoint
 
 WALL_MS = 1_700_000_000_000
 BOOT = 4
@@ -59,7 +59,7 @@ class Rig:
         """Whether the disk is done at once."""
         self.prompt_reads = True
         """Whether keys are read from it at once."""
-        self.cuts: list = []
+        self.checkpoints: list = []
         self.snapshots: list[tuple[int, int]] = []
         self.sent: list = []
         self.finished: list[Request] = []
@@ -71,7 +71,7 @@ class Rig:
         """Run turns until there is nothing to do."""
         for _ in range(1_000):
             effects = self.replica.turn(self.now_ms, self.wall_ms, self.writing is None)
-            self.cuts += effects.cuts
+            self.checkpoints += effects.checkpoints
             self.snapshots += effects.snapshots
             self.sent += effects.messages
             self.finished += effects.finished
@@ -136,14 +136,14 @@ class Rig:
         return request
 
     def write(self, tail_first: int = 1 << 40, *, count: int = 1_000) -> int:
-        """Bring cuts to the base, as the cut writer does; returns how many."""
+        """Bring checkpoints to the base, as the checkpoint writer does; returns how many."""
         written = 0
-        while self.cuts and written < count:
-            cut = self.cuts.pop(0)
-            while self.machine.store.count(cut):
+        while self.checkpoints and written < count:
+            checkpoint = self.checkpoints.pop(0)
+            while self.machine.store.count(checkpoint):
                 pass
-            write_cut(self.base, cut)
-            self.replica.cut_written(cut, tail_first)
+            write_checkpoint(self.base, checkpoint)
+            self.replica.checkpoint_written(checkpoint, tail_first)
             written += 1
         return written
 

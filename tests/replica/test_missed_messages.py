@@ -16,7 +16,7 @@ from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from kv.delta_model import write as write_cut
+from kv.delta_model import write as write_checkpoint
 from replica.rig import BOOT, STORE, WALL_MS, Rig
 
 
@@ -43,10 +43,10 @@ def test_a_node_that_is_sent_a_state_has_missed_messages():
     rig.follow()
     base, machine = MemoryBase(), StateMachine((1, 2, 3))
     machine.apply_commands(1, 1, WALL_MS, encode_batch(1, 1, 1, [[b"PUBLISH", b"news", b"1"]]))
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
-    write_cut(base, cut)
+    write_checkpoint(base, checkpoint)
     assert not rig.replica.turn(0, 0, True).missed
     assert rig.replica.begin_install(1)
     assert rig.replica.install(base, decode_bookkeeping(base.data))

@@ -214,12 +214,12 @@ def test_a_scan_has_its_keys_brought_closer_and_then_merges_what_is_newer(rig):
     assert scan.replies == [[b"0", [b"a", b"b", b"bb", b"c"]]]
 
 
-def test_a_cut_is_made_soon_after_all_keys_were_removed(rig):
+def test_a_checkpoint_is_made_soon_after_all_keys_were_removed(rig):
     """Until it is written nothing is forgotten from memory."""
     rig.replica.submit(command(b"FLUSHALL"))
     rig.turn()
     rig.submit_blindly("next")
-    assert [cut.cleared for cut in rig.cuts] == [True]
+    assert [checkpoint.cleared for checkpoint in rig.checkpoints] == [True]
     rig.write()
     assert list(rig.base.records) == []
     assert rig.machine.read([b"DBSIZE"]) == 1

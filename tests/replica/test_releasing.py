@@ -1,4 +1,4 @@
-"""When a replica makes a cut, so that the log before it may go."""
+"""When a replica makes a checkpoint, so that the log before it may go."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ def replica() -> Replica:
 
 
 def turn(replica: Replica) -> tuple[int, bool]:
-    """Run turns until nothing is to be done; returns bytes of entries, and whether there was a cut."""
+    """Run turns until nothing is to be done; returns bytes of entries, and whether there was a checkpoint."""
     size, released = 0, False
     while True:
         effects = replica.turn(replica.now_ms, 0, True)
-        for cut in effects.cuts:
+        for checkpoint in effects.checkpoints:
             released = True
-            while replica.machine.store.count(cut):
+            while replica.machine.store.count(checkpoint):
                 pass
-            replica.cut_written(cut, 1)
+            replica.checkpoint_written(checkpoint, 1)
         if effects.write is not None:
             size += sum(len(entry.encoded) for entry in effects.write.entries)
             replica.persisted(effects.write.number)
-        elif not effects.cuts:
+        elif not effects.checkpoints:
             return size, released
 
 

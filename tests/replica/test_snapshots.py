@@ -1,4 +1,4 @@
-"""Cuts, compaction and installs as one server sees them (rules C3, C4, C5, P4)."""
+"""Checkpoints, compaction and installs as one server sees them (rules C3, C4, C5, P4)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from balsadb.raft.node import Role
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from kv.delta_model import write as write_cut
+from kv.delta_model import write as write_checkpoint
 from replica.rig import BOOT, WALL_MS, Rig
 
 
@@ -42,10 +42,10 @@ def state_of(*payloads: bytes, term: int = 1, noops: int = 10):
         assert machine.apply_commands(index, 1, WALL_MS, payload).ran
     for _ in range(noops):
         machine.apply_empty(machine.applied_index + 1, term, WALL_MS)
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
-    write_cut(base, cut)
+    write_checkpoint(base, checkpoint)
     return base, decode_bookkeeping(base.data)
 
 
@@ -56,63 +56,63 @@ def follower():
     return made
 
 
-# ------------------------------------------------------------------------------------ cuts
+# ------------------------------------------------------------------------------------ checkpoints
 
 
-def test_a_cut_comes_before_the_entry_that_would_make_it_too_large():
-    rig = Rig(1, (1,), cut_keys_max=2)
+def test_a_checkpoint_comes_before_the_entry_that_would_make_it_too_large():
+    rig = Rig(1, (1,), checkpoint_keys_max=2)
     rig.lead()
     rig.submit("a", "b")
-    assert rig.cuts == []
+    assert rig.checkpoints == []
     before = rig.machine.applied_index
     rig.submit("c")
-    assert [cut.index for cut in rig.cuts] == [before]
-    assert sorted(rig.cuts[0].changes) == [b"a", b"b"]
+    assert [checkpoint.index for checkpoint in rig.checkpoints] == [before]
+    assert sorted(rig.checkpoints[0].changes) == [b"a", b"b"]
 
 
-def test_the_next_cut_is_near_when_half_of_its_keys_have_come():
+def test_the_next_checkpoint_is_near_when_half_of_its_keys_have_come():
     """Who writes the one before makes haste then, so that no entry has to wait for it."""
-    rig = Rig(1, (1,), cut_keys_max=4)
+    rig = Rig(1, (1,), checkpoint_keys_max=4)
     rig.lead()
     rig.submit("a")
-    assert not rig.replica.cut_near
+    assert not rig.replica.checkpoint_near
     rig.submit("b")
-    assert rig.replica.cut_near
+    assert rig.replica.checkpoint_near
 
 
 def test_bytes_count_too():
-    rig = Rig(1, (1,), cut_bytes_max=10)
+    rig = Rig(1, (1,), checkpoint_bytes_max=10)
     rig.lead()
     rig.submit("key", "key", "key")
     rig.submit("key")
-    assert len(rig.cuts) == 1
+    assert len(rig.checkpoints) == 1
 
 
-def test_a_cut_waits_for_the_own_disk():
+def test_a_checkpoint_waits_for_the_own_disk():
     """Rule C3: entries may be applied before the own disk has them; the state is never ahead of the log."""
-    rig = Rig(2, (1, 2, 3), cut_keys_max=1)
+    rig = Rig(2, (1, 2, 3), checkpoint_keys_max=1)
     rig.follow()
     (request,) = rig.submit("mine")
     ((_, payload),) = rig.proposed()
     rig.prompt = False
     rig.append(commands(1, payload), entry(2), entry(3), commit=3)
     assert rig.node.durable_index == 0
-    assert rig.machine.applied_index == 1, "the first fits, the next must wait for a cut"
-    assert rig.cuts == []
+    assert rig.machine.applied_index == 1, "the first fits, the next must wait for a checkpoint"
+    assert rig.checkpoints == []
     assert request.replies == [1]
     rig.persist()
     rig.turn()
-    assert [cut.index for cut in rig.cuts] == [1]
+    assert [checkpoint.index for checkpoint in rig.checkpoints] == [1]
     assert rig.machine.applied_index == 3
-    assert rig.cuts[0].index <= rig.node.durable_index
+    assert rig.checkpoints[0].index <= rig.node.durable_index
 
 
-def test_a_full_queue_of_cuts_stops_applying_and_goes_on_later():
+def test_a_full_queue_of_checkpoints_stops_applying_and_goes_on_later():
     """The disk is behind: memory stays bounded and nothing is lost (rule C1)."""
-    rig = Rig(1, (1,), cut_keys_max=1, cuts_max=2)
+    rig = Rig(1, (1,), checkpoint_keys_max=1, checkpoints_max=2)
     rig.lead()
     requests = rig.submit("a", "b", "c", "d", "e", "f")
-    assert len(rig.machine.store.cuts) == len(rig.cuts) == 2
+    assert len(rig.machine.store.checkpoints) == len(rig.checkpoints) == 2
     assert [request.replies for request in requests] == [[1], [1], [1], None, None, None]
     assert rig.node.commit_index > rig.machine.applied_index
     rig.write(count=1)
@@ -124,8 +124,8 @@ def test_a_full_queue_of_cuts_stops_applying_and_goes_on_later():
     assert rig.node.commit_index == rig.machine.applied_index
 
 
-def test_a_read_still_sees_what_waits_in_cuts():
-    rig = Rig(1, (1,), cut_keys_max=1, cuts_max=4)
+def test_a_read_still_sees_what_waits_in_checkpoints():
+    rig = Rig(1, (1,), checkpoint_keys_max=1, checkpoints_max=4)
     rig.lead()
     rig.submit("a", "b", "a")
     read = Request(ConnectionOrder(), RequestKind.READ, [[b"GET", b"a"]], [], 1, 1)
@@ -135,8 +135,8 @@ def test_a_read_still_sees_what_waits_in_cuts():
 
 
 def test_a_read_is_answered_as_soon_as_the_entry_is_applied_that_it_waited_for():
-    """The entry waited for a cut; nothing else happens after it that would bring another turn."""
-    rig = Rig(1, (1,), cut_keys_max=1, cuts_max=1)
+    """The entry waited for a checkpoint; nothing else happens after it that would bring another turn."""
+    rig = Rig(1, (1,), checkpoint_keys_max=1, checkpoints_max=1)
     rig.lead()
     rig.submit("a", "b", "c")
     assert rig.node.commit_index > rig.machine.applied_index
@@ -152,16 +152,16 @@ def test_a_read_is_answered_as_soon_as_the_entry_is_applied_that_it_waited_for()
 # ------------------------------------------------------------------------- letting the log go
 
 
-def test_after_enough_log_a_cut_is_made_that_lets_it_go():
+def test_after_enough_log_a_checkpoint_is_made_that_lets_it_go():
     rig = Rig(1, (1,), release_bytes=300)
     rig.lead()
     rig.submit(*"abcdefghij")
-    (cut,) = rig.cuts
-    assert rig.node.first_index == 1, "nothing goes before the cut is written"
+    (checkpoint,) = rig.checkpoints
+    assert rig.node.first_index == 1, "nothing goes before the checkpoint is written"
     assert rig.replica.snapshot_index == 0
     rig.write()
-    assert rig.node.first_index == cut.index + 1
-    assert rig.replica.snapshot_index == cut.index
+    assert rig.node.first_index == checkpoint.index + 1
+    assert rig.replica.snapshot_index == checkpoint.index
 
 
 def test_a_snapshot_can_be_asked_for():
@@ -170,12 +170,12 @@ def test_a_snapshot_can_be_asked_for():
     rig.submit("a", "b")
     rig.replica.take_snapshot()
     rig.turn()
-    (cut,) = rig.cuts
-    assert cut.index == rig.machine.applied_index
+    (checkpoint,) = rig.checkpoints
+    assert checkpoint.index == rig.machine.applied_index
     rig.write()
     rig.turn()
-    assert rig.node.first_index == cut.index + 1
-    assert rig.cuts == [], "one is enough"
+    assert rig.node.first_index == checkpoint.index + 1
+    assert rig.checkpoints == [], "one is enough"
 
 
 def test_the_tail_for_slow_followers_is_kept():
@@ -210,18 +210,18 @@ def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
         assert rig.node.first_index == kept + 1
 
 
-def test_a_follower_that_needs_a_newer_state_than_there_is_waits_for_the_next_cut():
+def test_a_follower_that_needs_a_newer_state_than_there_is_waits_for_the_next_checkpoint():
     """A node that lost its state says where its log begins."""
     rig = Rig(1, (1, 2, 3))
     leading(rig)
     rig.replica.step(StateRequest(2, 1, rig.node.term, 3))
     rig.turn()
     assert rig.snapshots == []
-    (cut,) = rig.cuts
+    (checkpoint,) = rig.checkpoints
     rig.write()
-    rig.replica.step(StateRequest(2, 1, rig.node.term, cut.index))
+    rig.replica.step(StateRequest(2, 1, rig.node.term, checkpoint.index))
     rig.turn()
-    assert rig.snapshots == [(2, cut.index)]
+    assert rig.snapshots == [(2, checkpoint.index)]
 
 
 def leading(rig: Rig) -> None:
@@ -262,29 +262,29 @@ def test_the_state_of_another_node_takes_the_place_of_this_ones(follower):
     assert acks[-1] == 31
 
 
-def test_nothing_is_applied_and_no_cut_is_made_until_the_state_is_in_place():
-    rig = Rig(2, (1, 2, 3), cut_keys_max=1)
+def test_nothing_is_applied_and_no_checkpoint_is_made_until_the_state_is_in_place():
+    rig = Rig(2, (1, 2, 3), checkpoint_keys_max=1)
     rig.follow()
     rig.append(*(entry(index) for index in range(1, 20)), commit=2)
     assert rig.replica.begin_install(10)
     rig.follow(commit=19)
     rig.replica.take_snapshot()
     rig.turn()
-    assert (rig.machine.applied_index, rig.cuts) == (2, [])
+    assert (rig.machine.applied_index, rig.checkpoints) == (2, [])
     base, state = state_of(noops=10)
     assert rig.replica.install(base, state)
     rig.turn()
     assert rig.machine.applied_index == 19
-    assert rig.cuts[0].index >= 10
+    assert rig.checkpoints[0].index >= 10
 
 
 def test_an_entry_in_hand_is_not_applied_on_top_of_the_state_that_includes_it():
-    rig = Rig(2, (1, 2, 3), cut_keys_max=1)
+    rig = Rig(2, (1, 2, 3), checkpoint_keys_max=1)
     rig.follow()
     requests = rig.submit("a", "b")
     payloads = [payload for _, payload in rig.proposed()]
     rig.prompt = False
-    # Handed out, and held back behind a cut that waits for the disk:
+    # Handed out, and held back behind a checkpoint that waits for the disk:
     rig.append(*(commands(i, p) for i, p in enumerate(payloads, 1)), commit=2)
     assert rig.machine.applied_index == 1
     base, state = state_of(*payloads, noops=0)
@@ -296,12 +296,12 @@ def test_an_entry_in_hand_is_not_applied_on_top_of_the_state_that_includes_it():
     assert [request.replies for request in requests] == [[1], [UNKNOWN]]
 
 
-def test_an_install_waits_for_cuts_that_are_not_written():
-    rig = Rig(2, (1, 2, 3), cut_keys_max=1)
+def test_an_install_waits_for_checkpoints_that_are_not_written():
+    rig = Rig(2, (1, 2, 3), checkpoint_keys_max=1)
     rig.follow()
     rig.submit("a", "b")
     rig.append(*(commands(i, p) for i, (_, p) in enumerate(rig.proposed(), 1)), commit=2)
-    assert rig.cuts
+    assert rig.checkpoints
     assert not rig.replica.begin_install(50)
     rig.write()
     assert rig.replica.begin_install(50)
@@ -434,14 +434,14 @@ def test_a_follower_that_takes_the_state_too_slowly_does_not_keep_the_log_for_ev
         rig.replica.take_snapshot()
         rig.turn()
         rig.write()
-    assert rig.replica._cuts._logged_bytes > 8 * 2_000
+    assert rig.replica._checkpoints._logged_bytes > 8 * 2_000
 
 
-def test_the_log_does_not_grow_faster_than_cuts_are_written():
-    """A second cut that is to let the log go waits for the first, and so do the clients."""
+def test_the_log_does_not_grow_faster_than_checkpoints_are_written():
+    """A second checkpoint that is to let the log go waits for the first, and so do the clients."""
     rig = Rig(1, (1,), release_bytes=2_000)
     rig.lead()
-    while not rig.cuts:
+    while not rig.checkpoints:
         rig.submit("a")
     waiting = None
     for _ in range(200):
@@ -450,8 +450,8 @@ def test_the_log_does_not_grow_faster_than_cuts_are_written():
             break
     assert waiting is not None
     assert waiting.replies is None, "nobody ever waits"
-    assert len(rig.cuts) == 1
+    assert len(rig.checkpoints) == 1
     rig.write()
     rig.turn()
     assert waiting.replies is not None
-    assert len(rig.cuts) == 1
+    assert len(rig.checkpoints) == 1

@@ -22,12 +22,12 @@ from balsadb.wire.transfer import Chunk, Offer
 
 
 class Server:
-    """A replica and its cuts, as far as a backup sees them, moved by the test."""
+    """A replica and its checkpoints, as far as a backup sees them, moved by the test."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.requests = []
-        self.cuts_wanted = 0
+        self.checkpoints_wanted = 0
         self.applied_index = 5
         self.snapshot_index = 5
         self.machine = self
@@ -42,7 +42,7 @@ class Server:
         pass
 
     def take_snapshot(self) -> None:
-        self.cuts_wanted += 1
+        self.checkpoints_wanted += 1
 
     def answer(self, reply: Reply = 0) -> None:
         """Answer the oldest question, as the listener does at the end of a turn."""
@@ -76,16 +76,16 @@ async def begin(stream) -> asyncio.Task:
     return task
 
 
-def test_it_waits_for_a_read_index_and_then_for_a_cut_that_includes_what_was_applied_there(server):
+def test_it_waits_for_a_read_index_and_then_for_a_checkpoint_that_includes_what_was_applied_there(server):
     async def run() -> None:
         stream = server.backups.stream()
         first = await begin(stream)
         assert len(server.requests) == 1
-        assert not server.cuts_wanted
+        assert not server.checkpoints_wanted
         server.applied_index = 9  # what the answer waited for
         server.answer()
         await rounds()
-        assert server.cuts_wanted == 1
+        assert server.checkpoints_wanted == 1
         assert not first.done()
         assert server.copies == []
         server.snapshot_index = 9
@@ -118,7 +118,7 @@ def test_the_frames_are_a_whole_state_that_a_receiver_can_check(server, tmp_path
         assert received.bookkeeping == bookkeeping(len(RECORDS))
         received.close()
         assert server.copies == []
-        assert server.cuts_wanted == 0  # the state was new enough
+        assert server.checkpoints_wanted == 0  # the state was new enough
 
     asyncio.run(run())
 

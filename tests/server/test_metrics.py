@@ -109,7 +109,7 @@ def test_memory_and_rocksdb_are_there(families):
     assert value(families, "balsadb_rocksdb_memtables_bytes") >= 0
 
 
-def test_cuts_are_counted_with_their_bytes_and_times(tmp_path):
+def test_checkpoints_are_counted_with_their_bytes_and_times(tmp_path):
     async def run() -> dict:
         async with lone_node(tmp_path / "data") as node:
             await redis(node, b"set k 1", b"raft snapshot")

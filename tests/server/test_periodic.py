@@ -13,7 +13,7 @@ from balsadb.server.observability import event_log
 from balsadb.server.runtime import periodic
 from balsadb.server.runtime.periodic import Periodic
 
-ENDS_THE_NODE = {"cuts.py": {"_step"}, "driver.py": {"_on_timer"}}
+ENDS_THE_NODE = {"checkpoints.py": {"_step"}, "driver.py": {"_on_timer"}}
 """Functions that arm themselves again, where a failure ends the process or nothing can fail."""
 FEW_TIMES = {"logins.py": {"change_user"}}
 """The same for a bounded number of times."""

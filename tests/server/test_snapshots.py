@@ -77,21 +77,21 @@ def driver_of(replica) -> SimpleNamespace:
     return SimpleNamespace(replica=replica, wake=lambda: None)
 
 
-def state(path, *cuts: int) -> StateStore:
-    """A state as of the last of these cuts."""
+def state(path, *checkpoints: int) -> StateStore:
+    """A state as of the last of these checkpoints."""
     store = StateStore(str(path))
     machine = StateMachine(MEMBERS, store)
-    for index in cuts:
+    for index in checkpoints:
         go_on(store, machine, index)
     return store
 
 
 def go_on(store: StateStore, machine: StateMachine, index: int) -> None:
-    cut = LOG.apply(machine, index).freeze()
-    while machine.store.count(cut):
+    checkpoint = LOG.apply(machine, index).freeze()
+    while machine.store.count(checkpoint):
         pass
-    write(store, cut)
-    machine.store.written(cut)
+    write(store, checkpoint)
+    machine.store.written(checkpoint)
 
 
 class Sender:
@@ -102,13 +102,13 @@ class Sender:
         self.replica = FakeReplica(**replica)
         self.directory = str(path / "outgoing")
         admission = SimpleNamespace(hello=lambda follower, purpose: HELLO)
-        cuts = SimpleNamespace(store=self.store)
+        checkpoints = SimpleNamespace(store=self.store)
         self.made = Outgoing.make
         self.addresses = addresses
         self.calls = Calls(admission, addresses, PeerTrust())
         self.sender = SnapshotSender(
             driver_of(self.replica),
-            cuts,
+            checkpoints,
             addresses,
             self.calls.call,
             lambda store, index: self.made(store, f"{self.directory}/{index}"),
@@ -137,10 +137,10 @@ class Receiver:
         self.path = path
         self.states = StateDirectory(OsFiles(), str(path / "state"))
         store = StateStore(self.states.current().path)
-        self.cuts = SimpleNamespace(store=store, begin_anew=lambda: None)
+        self.checkpoints = SimpleNamespace(store=store, begin_anew=lambda: None)
         self.replica = FakeReplica(**replica)
         self.receiver = SnapshotReceiver(
-            driver_of(self.replica), self.cuts, self.states, partial(Incoming, OsFiles(), str(path))
+            driver_of(self.replica), self.checkpoints, self.states, partial(Incoming, OsFiles(), str(path))
         )
         self.connections = 0
         self.break_after = 0
@@ -158,10 +158,10 @@ class Receiver:
             inbox.close()
             inbox.lost()
         await asyncio.gather(*(inbox._task for inbox in self.inboxes), return_exceptions=True)
-        self.cuts.store.close()
+        self.checkpoints.store.close()
 
     def digest(self) -> bytes:
-        store = self.cuts.store
+        store = self.checkpoints.store
         return StateMachine((), store, store.bookkeeping).digest()
 
 
@@ -290,7 +290,7 @@ def test_a_state_that_the_followers_log_does_not_reach_back_to_is_refused(tmp_pa
     between(tmp_path, act)
 
 
-def test_an_install_waits_for_the_cuts_under_way(tmp_path):
+def test_an_install_waits_for_the_checkpoints_under_way(tmp_path):
     async def act(sender, receiver):
         receiver.replica.busy = 5
         await sender.send(2)

@@ -73,8 +73,8 @@ WHAT_MUST_HOLD = {
     "META: sync": "the old boot counter or the new one, the same identity",
     "META: rename": "the old boot counter or the new one, the same identity",
     "META: sync the directory": "the old boot counter or the new one, the same identity",
-    "state: write a cut": "a whole cut, this one or an older one; the log continues it",
-    "state: take a cut over": "a whole cut, this one or an older one; the log continues it",
+    "state: write a checkpoint": "a whole checkpoint, this one or an older one; the log continues it",
+    "state: take a checkpoint over": "a whole checkpoint, this one or an older one; the log continues it",
     "state: install": "the old state or the received one",
     "copy for a follower: create": "the state is as it was; the follower is offered another copy",
     "received copy: create": "what has come before goes on, or begins anew",
@@ -112,7 +112,7 @@ def name_of(what: str, path: str) -> str:
         frame = frame.f_back
     path = path.removeprefix("/").removesuffix("/files")  # a received copy has a directory
     if path in _STATES:
-        step = _cut_step(what) if path == "state" else what
+        step = _checkpoint_step(what) if path == "state" else what
     else:
         step = _step(what, os.path.basename(path), code)
     return f"{_activity(what, path, code)}: {step}"
@@ -159,8 +159,8 @@ def _batch_under_way(code: dict[str, dict[str, Any]]) -> dict[str, Any] | None:
     return None if execute is None else {"write": execute["write"], "wal": execute["self"]}
 
 
-def _cut_step(what: str) -> str:
-    return {"write": "write a cut", "sync": "take a cut over", "rename": "install"}[what]
+def _checkpoint_step(what: str) -> str:
+    return {"write": "write a checkpoint", "sync": "take a checkpoint over", "rename": "install"}[what]
 
 
 def _step(what: str, file: str, code: dict[str, dict[str, Any]]) -> str:

@@ -138,18 +138,18 @@ def main(path, point, way):
         if last % 4 == 0:
             wal.note_end()
         if last % 30 == 0:
-            cut = LOG.apply(machine, last).freeze()
-            while machine.store.count(cut):
+            checkpoint = LOG.apply(machine, last).freeze()
+            while machine.store.count(checkpoint):
                 pass
             file = store.batch()
-            for _ in cut.build(file):
+            for _ in checkpoint.build(file):
                 pass
-            if point == "state: write a cut":
+            if point == "state: write a checkpoint":
                 files.end()
             store.write(file)
-            if point == "state: take a cut over":
+            if point == "state: take a checkpoint over":
                 files.end()
-            machine.store.written(cut)
+            machine.store.written(checkpoint)
             told("state", last)
             bring((), None, LogStart(last - 5, 1 + (last - 5) // 10, True))
             wal.collect()
@@ -157,7 +157,7 @@ def main(path, point, way):
             directory.update_meta(msgspec.structs.replace(directory.meta, admitted=True))
     # A copy takes the place of the state, as one that was received does.
     copy = states.fresh()
-    store.checkpoint(copy)
+    store.copy_to(copy)
     states.switch(os.path.basename(copy), 120)
     print("finished", flush=True)
 

@@ -10,7 +10,7 @@ import msgspec
 
 from balsadb.kv.batch import encode_batch
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping, encode_bookkeeping
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.ready import LogStart, WriteBatch
@@ -97,7 +97,8 @@ class NodeDirectory:
             wal.close()
 
     def compact(self, index: int, term: int) -> None:
-        """Let the log begin behind an entry, as after a cut, and remove files that are useless then."""
+        """Let the log begin behind an entry, as after a checkpoint, and remove files that are useless
+        then."""
         wal, _ = Wal.open(OsFiles(), str(self.wal_path), self.store_id, SMALL)
         try:
             self._bring(wal, WriteBatch(self._next(), (), None, LogStart(index, term, True)))

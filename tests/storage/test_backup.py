@@ -10,7 +10,7 @@ from google_crc32c import extend, value
 from state_kit import CLUSTER, RECORDS, bookkeeping, make_state
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.storage import backup
 from balsadb.storage.backup import BackupReader, verify_backup, write_backup
@@ -65,7 +65,7 @@ def test_an_empty_state_makes_a_backup_without_blocks(tmp_path):
     assert (pairs, summary.info.keys) == ([], 0)
 
 
-def test_a_state_before_its_first_cut_can_not_be_backed_up(tmp_path):
+def test_a_state_before_its_first_checkpoint_can_not_be_backed_up(tmp_path):
     store = StateStore(str(tmp_path / "state"))
     try:
         with pytest.raises(StorageError, match="no state to be backed up yet"):

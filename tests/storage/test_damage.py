@@ -46,8 +46,9 @@ class QuickFiles(OsFiles):
 class Life:
     """A data directory with a history, and everything that was acknowledged in it."""
 
-    def __init__(self, path: Path, seed: int, cuts: dict[int, bool]) -> None:
-        """Write all entries; `cuts` says after which to make a cut, and whether it lets the log go."""
+    def __init__(self, path: Path, seed: int, checkpoints: dict[int, bool]) -> None:
+        """Write all entries; `checkpoints` says after which to make a checkpoint, and whether it lets the log
+        go."""
         self.path, self.old = path / "node", path / "old"
         self.moments: list[tuple[int, HardState]] = []
         """Last entry and hard state after each batch."""
@@ -68,9 +69,9 @@ class Life:
             self._bring(wal, tuple(map(entry, new)), state)
             wal.prepare()
             last = new[-1]
-            due = [index for index in cuts if self.state_index < index <= last]
+            due = [index for index in checkpoints if self.state_index < index <= last]
             if due:
-                self._cut(wal, machine, store, due[-1], compact=cuts[due[-1]])
+                self._checkpoint(wal, machine, store, due[-1], compact=checkpoints[due[-1]])
             if not self.old.exists() and last >= OLD_AT:
                 shutil.copytree(self.path, self.old)
                 directory.update_meta(msgspec.structs.replace(directory.meta, boot=9, met={2: b"2" * 16}))
@@ -92,15 +93,17 @@ class Life:
         wal.complete(write)
         self.moments.append((wal._index.last_index, wal._hard_state))
 
-    def _cut(self, wal: Wal, machine: StateMachine, store: StateStore, index: int, *, compact: bool) -> None:
-        cut = LOG.apply(machine, index).freeze()
-        while machine.store.count(cut):
+    def _checkpoint(
+        self, wal: Wal, machine: StateMachine, store: StateStore, index: int, *, compact: bool
+    ) -> None:
+        checkpoint = LOG.apply(machine, index).freeze()
+        while machine.store.count(checkpoint):
             pass
         batch = store.batch()
-        for _ in cut.build(batch):
+        for _ in checkpoint.build(batch):
             pass
         store.write(batch)
-        machine.store.written(cut)
+        machine.store.written(checkpoint)
         self.state_index = index
         if compact:
             start = LogStart(index - 8, 1 + (index - 8) // 10, True)
@@ -112,7 +115,9 @@ class Life:
 def lives(tmp_path_factory):
     """Nodes of three kinds: everything in the log; a log that was let go; several files of state."""
     plans = ({40: False}, {30: True, 60: False, 90: True}, {20: False, 50: True, 80: True, 110: True})
-    return [Life(tmp_path_factory.mktemp("life"), seed, cuts) for seed, cuts in enumerate(plans)]
+    return [
+        Life(tmp_path_factory.mktemp("life"), seed, checkpoints) for seed, checkpoints in enumerate(plans)
+    ]
 
 
 def test_without_damage_everything_is_there(lives, tmp_path):

@@ -68,7 +68,7 @@ def test_without_a_state_everything_is_applied_from_the_log():
 
 
 def test_a_state_from_before_the_first_entry_is_as_good_as_none():
-    """A cut may be made before anything was applied."""
+    """A checkpoint may be made before anything was applied."""
     assert Opened(log_of((1, 9, 1)).memory, bookkeeping(0, term=0)).range == (1, 9)
     assert Opened(MemoryFiles(), bookkeeping(0, term=0)).range == (1, 0)
 
@@ -192,7 +192,7 @@ def test_a_log_that_begins_behind_the_state_is_kept_as_it_is(state, installed):
 @pytest.mark.parametrize(("index", "term"), [(10, 1), (50, 4), (9, 2), (6, 3)])
 @pytest.mark.parametrize("installed", [0, 2])
 def test_a_state_that_grew_here_beyond_the_log_is_damage(index, term, installed):
-    """Rule C3: a cut is made only of what the log has synced, so the log has lost something."""
+    """Rule C3: a checkpoint is made only of what the log has synced, so the log has lost something."""
     text = refused(log_of((1, 9, 1)).memory, state_at(index, term), installed)
     assert f"the state has entry {index} of term {term}, and the log has lost it" in text
     assert "member replace" in text

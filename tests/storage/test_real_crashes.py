@@ -47,8 +47,8 @@ POINTS = (
     "compaction: sync the new beginning",
     "compaction: remove a segment",
     "compaction: sync the log's directory",
-    "state: write a cut",
-    "state: take a cut over",
+    "state: write a checkpoint",
+    "state: take a checkpoint over",
     *WHAT_MUST_HOLD_ON_A_REAL_DISK,
 )
 WAYS = {"SIGKILL": -signal.SIGKILL, "os._exit": 3, "exception": 1, "exit": 4}

@@ -7,7 +7,7 @@ from state_kit import CLUSTER_TEXT, RECORDS, bookkeeping, fingerprint, make_stat
 
 from balsadb.errors import BalsaError, DataError, StorageError, UsageError
 from balsadb.kv.bookkeeping import encode_bookkeeping
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.libraries import FORMS
 from balsadb.kv.lua import Library

@@ -43,22 +43,22 @@ state_of_1 = encode_bookkeeping(Bookkeeping(STATE_VERSION, 1, 1, 0, (1,), b"", (
 
 
 def write():
-    cut = state.batch()
+    checkpoint = state.batch()
     for number in range(5000):
-        cut.put(b"%08d" % number, bytes(200))
-    cut.bookkeeping(state_of_1)
-    state.write(cut)
+        checkpoint.put(b"%08d" % number, bytes(200))
+    checkpoint.bookkeeping(state_of_1)
+    state.write(checkpoint)
 
 
 def flush_all():
-    cut = state.batch()
-    cut.clear()
-    cut.bookkeeping(state_of_1)
-    state.write(cut)
+    checkpoint = state.batch()
+    checkpoint.clear()
+    checkpoint.bookkeeping(state_of_1)
+    state.write(checkpoint)
 
 
 def copy():
-    state.checkpoint(path + "-copy").close()
+    state.copy_to(path + "-copy").close()
 
 
 os.environ["SYNC_MS"] = sync_ms

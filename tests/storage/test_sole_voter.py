@@ -243,8 +243,8 @@ def test_a_node_that_joined_later_can_carry_the_cluster_on(tmp_path):
     assert Started(node.path, 4, "").data == {b"a": b"1", b"b": b"2"}
 
 
-def test_many_changes_are_brought_to_the_disk_in_several_cuts(tmp_path, monkeypatch):
-    monkeypatch.setattr(sole_voter, "CUT_KEYS", 3)
+def test_many_changes_are_brought_to_the_disk_in_several_checkpoints(tmp_path, monkeypatch):
+    monkeypatch.setattr(sole_voter, "CHECKPOINT_KEYS", 3)
     monkeypatch.setattr(sole_voter, "READ_BYTES_MAX", 700)
     brought = []
     bring = sole_voter._bring

@@ -18,15 +18,15 @@ from rocksdict import WriteBatch
 from balsadb.errors import DataError, StorageError
 from balsadb.kv import deadlines, delta
 from balsadb.kv.bookkeeping import decode_bookkeeping, encode_bookkeeping
-from balsadb.kv.cut import encode_record
+from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
 from balsadb.kv.names import key_prefix, page_name, page_prefix, quoted
 from balsadb.storage import state as state_module
-from balsadb.storage.cut_batch import RECORD
+from balsadb.storage.checkpoint_batch import RECORD
 from balsadb.storage.files import OsFiles
 from balsadb.storage.links import link_state
-from balsadb.storage.state import NEXT_CUT, StateDirectory, StateStore
+from balsadb.storage.state import NEXT_CHECKPOINT, StateDirectory, StateStore
 from kv.delta_model import DeltaModel, bookkeeping, write
 from kv.some_log import MEMBERS, SomeLog
 
@@ -71,7 +71,7 @@ def base(backend):
 
 
 def put(base, index: int = 1, **records: bytes | None) -> None:
-    """Write a cut of these records; None removes one."""
+    """Write a checkpoint of these records; None removes one."""
     batch = base.batch()
     for key, value in sorted(records.items()):
         if value is None:
@@ -176,15 +176,15 @@ def test_any_history_over_either_base_is_answered_as_by_one_dict(backend, monkey
     run_state_machine_as_test(Model, settings=settings(max_examples=8, stateful_step_count=40, deadline=None))
 
 
-def test_a_machine_starts_from_any_cut_and_goes_on_as_if_it_had_never_stopped(backend, base):
+def test_a_machine_starts_from_any_checkpoint_and_goes_on_as_if_it_had_never_stopped(backend, base):
     machine = StateMachine(MEMBERS, base, None, 1_000)
     for index in (1, 13, 14, 40):
         LOG.apply(machine, index).freeze()
-        cut = machine.store.cuts[0]
-        while machine.store.count(cut):
+        checkpoint = machine.store.checkpoints[0]
+        while machine.store.count(checkpoint):
             pass
-        write(base, cut)
-        machine.store.written(cut)
+        write(base, checkpoint)
+        machine.store.written(checkpoint)
         again = StateMachine((), base, backend.bookkeeping(base), 1_000)
         assert (again.applied_index, again.digest()) == (index, LOG.digest(index))
         assert LOG.apply(again, 60).digest() == LOG.digest(60)
@@ -222,11 +222,11 @@ def test_a_scan_sees_the_state_as_of_its_beginning(store):
     assert list(scan) == [(b"b", (b"2", 1, 0))]
 
 
-def test_a_copy_holds_every_cut_written_so_far_and_none_after(store, tmp_path):
+def test_a_copy_holds_every_checkpoint_written_so_far_and_none_after(store, tmp_path):
     """Rule C2: what the copy is, is read from inside it."""
     put(store, 1, a=b"1")
     put(store, 2, a=b"2", b=b"2")
-    store.checkpoint(str(tmp_path / "copy"))
+    store.copy_to(str(tmp_path / "copy"))
     put(store, 3, a=b"3", b=None)
     copy = StateStore(str(tmp_path / "copy"), read_only=True)
     assert copy.bookkeeping == bookkeeping(2)
@@ -247,7 +247,7 @@ def content(directory: str) -> dict[str, bytes]:
 def test_a_look_at_a_copy_changes_nothing_in_it(store, tmp_path):
     put(store, 1, a=b"1")
     copy = str(tmp_path / "copy")
-    store.checkpoint(copy)
+    store.copy_to(copy)
     before = content(copy)
     reader = StateStore(copy, read_only=True)
     assert reader.get(b"a") == (b"1", 1, 0)
@@ -257,7 +257,7 @@ def test_a_look_at_a_copy_changes_nothing_in_it(store, tmp_path):
 
 def test_nothing_is_written_to_a_copy_that_is_only_looked_at(store, tmp_path):
     put(store, 1, a=b"1")
-    store.checkpoint(str(tmp_path / "copy"))
+    store.copy_to(str(tmp_path / "copy"))
     reader = StateStore(str(tmp_path / "copy"), read_only=True)
     with pytest.raises(StorageError, match="could not write the state"):
         put(reader, 2, a=b"2")
@@ -268,7 +268,7 @@ def test_a_copy_is_not_made_over_something_else(store, tmp_path):
     (tmp_path / "copy").mkdir()
     (tmp_path / "copy" / "something").touch()
     with pytest.raises(StorageError, match="could not copy the state"):
-        store.checkpoint(str(tmp_path / "copy"))
+        store.copy_to(str(tmp_path / "copy"))
 
 
 def test_a_state_in_use_is_refused_as_such(store, path):
@@ -276,7 +276,7 @@ def test_a_state_in_use_is_refused_as_such(store, path):
         StateStore(path)
 
 
-def test_a_written_cut_is_in_a_file_and_no_other_is_left(store, path):
+def test_a_written_checkpoint_is_in_a_file_and_no_other_is_left(store, path):
     """Rule C1: nothing waits in memory for a flush."""
     before = store.size()
     put(store, 1, a=os.urandom(50_000))
@@ -289,21 +289,21 @@ def test_a_written_cut_is_in_a_file_and_no_other_is_left(store, path):
 def test_tables_have_the_format_that_every_version_reads(path):
     """Also those that RocksDB makes when it merges."""
     with contextlib.closing(StateStore(path)) as store:
-        for index in range(1, 2 * state_module.CUTS_MERGED):
+        for index in range(1, 2 * state_module.CHECKPOINTS_MERGED):
             put(store, index, a=b"1", **{f"k{index}": b"2"})
     formats = {table.read_bytes()[-12:-8] for table in Path(path).glob("*.sst")}
     assert formats == {state_module.TABLE_FORMAT.to_bytes(4, "little")}
 
 
-def test_what_an_older_version_left_of_a_cut_is_removed(path):
+def test_what_an_older_version_left_of_a_checkpoint_is_removed(path):
     filled(path)
-    left = Path(path) / NEXT_CUT
+    left = Path(path) / NEXT_CHECKPOINT
     left.write_bytes(b"half of a table")
     StateStore(path).close()
     assert not left.exists()
 
 
-def test_a_cut_waits_while_rocksdb_is_behind(store, monkeypatch):
+def test_a_checkpoint_waits_while_rocksdb_is_behind(store, monkeypatch):
     monkeypatch.setattr(state_module, "STALL_SECONDS", 0)
     answers = [Exception("Incomplete: Write stall"), Exception("Incomplete: Write stall"), None]
 
@@ -318,14 +318,14 @@ def test_a_cut_waits_while_rocksdb_is_behind(store, monkeypatch):
     assert answers == []
 
 
-def test_half_a_cut_is_never_written_also_when_the_state_is_closed(path, monkeypatch):
+def test_half_a_checkpoint_is_never_written_also_when_the_state_is_closed(path, monkeypatch):
     """Rule C1: RocksDB writes what it has in memory when it is closed."""
     store = StateStore(path)
     put(store, 1, a=b"1")
-    cut = store.batch()
+    checkpoint = store.batch()
     for number in range(1000):
-        cut.put(b"b%04d" % number, encode_record((bytes(100), 2, 0)))
-    assert len(cut.parts) > 3
+        checkpoint.put(b"b%04d" % number, encode_record((bytes(100), 2, 0)))
+    assert len(checkpoint.parts) > 3
     take, taken = store._take, []
 
     def interrupted(part):
@@ -336,7 +336,7 @@ def test_half_a_cut_is_never_written_also_when_the_state_is_closed(path, monkeyp
 
     monkeypatch.setattr(store, "_take", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        store.write(cut)
+        store.write(checkpoint)
     assert store.get(b"b0000") is not None
     store.close()
     copy = f"{path}-copy"
@@ -347,13 +347,13 @@ def test_half_a_cut_is_never_written_also_when_the_state_is_closed(path, monkeyp
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have no priorities of threads")
-def test_merging_cuts_comes_after_the_event_loop(store):
+def test_merging_checkpoints_comes_after_the_event_loop(store):
     ours = os.getpriority(os.PRIO_PROCESS, os.getpid())
     found: list[int] = []
     index = 0
     while not found or min(found) <= ours:
         index += 1
-        assert index < 10 * state_module.CUTS_MERGED, found
+        assert index < 10 * state_module.CHECKPOINTS_MERGED, found
         put(store, index, a=b"1")
         threads = [
             path.parent for path in Path("/proc/self/task").glob("*/comm") if "rocksdb" in path.read_text()

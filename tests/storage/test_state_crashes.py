@@ -1,7 +1,7 @@
-"""Real processes end at every step of a cut, in every way: one whole cut is left (rule C1).
+"""Real processes end at every step of a checkpoint, in every way: one whole checkpoint is left (rule C1).
 
 SIGKILL alone would not show it: a process that ends in an orderly way closes what is open, so an uncaught
-exception or a plain exit is when half a cut could become durable.
+exception or a plain exit is when half a checkpoint could become durable.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from kv.some_log import MEMBERS, SomeLog
 pytestmark = pytest.mark.slow
 
 LOG = SomeLog(120)
-CUTS = (10, 35, 36, 80)
-"""Where the child makes cuts."""
+CHECKPOINTS = (10, 35, 36, 80)
+"""Where the child makes checkpoints."""
 BEFORE, LAST = 36, 80
 
 PROGRAM = """
 import os, signal, sys
 from kv.some_log import MEMBERS, SomeLog
-from balsadb.kv import cut as cut_module
+from balsadb.kv import checkpoint as checkpoint_module
 from balsadb.kv.machine import StateMachine
 from balsadb.storage.state import StateStore
 
 path, step, way = sys.argv[1:]
-cut_module.SLICE_KEYS = 3
+checkpoint_module.SLICE_KEYS = 3
 
 def end():
     print("ends", flush=True)
@@ -50,13 +50,13 @@ def end():
 log, store = SomeLog(120), StateStore(path)
 machine = StateMachine(MEMBERS, store, None, 500)
 for index in (10, 35, 36, 80):
-    cut = log.apply(machine, index).freeze()
-    log.apply(machine, index + 15 if index == 80 else index)  # applying goes on while a cut is written
+    checkpoint = log.apply(machine, index).freeze()
+    log.apply(machine, index + 15 if index == 80 else index)  # applying goes on while a checkpoint is written
     last = index == 80
-    while machine.store.count(cut):
+    while machine.store.count(checkpoint):
         pass
     batch = store.batch()
-    slices = cut.build(batch)
+    slices = checkpoint.build(batch)
     if last and step == "between slices":
         for _ in range(6):
             next(slices)
@@ -66,7 +66,7 @@ for index in (10, 35, 36, 80):
     if last and step == "built":
         end()
     store.write(batch)
-    machine.store.written(cut)
+    machine.store.written(checkpoint)
 end()
 """
 
@@ -103,7 +103,7 @@ WAYS = {"SIGKILL": -signal.SIGKILL, "os._exit": 3, "exception": 1, "exit": 4, "c
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("step", ["between slices", "built", "written"])
-def test_a_process_that_ends_at_any_step_leaves_exactly_one_whole_cut(tmp_path, step, way):
+def test_a_process_that_ends_at_any_step_leaves_exactly_one_whole_checkpoint(tmp_path, step, way):
     path = str(tmp_path / "state")
     done = child(PROGRAM, path, step, way)
     assert done.stdout == "ends\n", done.stderr
@@ -130,20 +130,20 @@ def end():
 
 threading.Thread(target=end, daemon=True).start()
 while True:
-    cut = log.apply(machine, min(machine.applied_index + 1, 120)).freeze()
-    while machine.store.count(cut):
+    checkpoint = log.apply(machine, min(machine.applied_index + 1, 120)).freeze()
+    while machine.store.count(checkpoint):
         pass
     batch = store.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     store.write(batch)
-    machine.store.written(cut)
+    machine.store.written(checkpoint)
 """
 
 
 @pytest.mark.parametrize("way", ["SIGKILL", "os._exit", "SIGINT"])
 @pytest.mark.parametrize("seconds", ["0.0", "0.03", "0.1"])
-def test_a_process_that_ends_at_any_moment_leaves_one_whole_cut(tmp_path, way, seconds):
+def test_a_process_that_ends_at_any_moment_leaves_one_whole_checkpoint(tmp_path, way, seconds):
     """SIGINT raises wherever the process is, also between two calls that belong together."""
     path = str(tmp_path / "state")
     done = child(UNENDING, path, way, seconds)

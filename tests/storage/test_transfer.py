@@ -29,12 +29,12 @@ def small_pieces(monkeypatch):
     monkeypatch.setattr(transfer, "CHUNK_BYTES_MAX", CHUNK)
 
 
-def cut_to(store: StateStore, machine: StateMachine, index: int) -> None:
-    cut = LOG.apply(machine, index).freeze()
-    while machine.store.count(cut):
+def checkpoint_to(store: StateStore, machine: StateMachine, index: int) -> None:
+    checkpoint = LOG.apply(machine, index).freeze()
+    while machine.store.count(checkpoint):
         pass
-    write(store, cut)
-    machine.store.written(cut)
+    write(store, checkpoint)
+    machine.store.written(checkpoint)
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def sender(tmp_path):
     store = StateStore(str(tmp_path / "sender"))
     machine = StateMachine(MEMBERS, store)
     for index in (10, 25, INDEX):
-        cut_to(store, machine, index)
+        checkpoint_to(store, machine, index)
     yield store
     store.close()
 
@@ -100,7 +100,7 @@ def test_an_offer_is_read_from_inside_the_copy_and_not_from_the_node(sender, tmp
     """Rule C2: the node goes on meanwhile."""
     outgoing = Outgoing.make(sender, str(tmp_path / "out" / "1"))
     machine = LOG.apply(StateMachine((), sender, sender.bookkeeping), INDEX)
-    cut_to(sender, machine, 50)
+    checkpoint_to(sender, machine, 50)
     assert (outgoing.offer.index, outgoing.offer.term) == (INDEX, 1 + INDEX // 10)
     names = {file.name for file in outgoing.offer.files}
     assert "CURRENT" in names
@@ -123,7 +123,7 @@ def test_a_copy_takes_the_place_of_one_left_behind(sender, tmp_path):
     assert not path.exists()
 
 
-def test_a_state_without_a_cut_is_not_offered(tmp_path):
+def test_a_state_without_a_checkpoint_is_not_offered(tmp_path):
     store = StateStore(str(tmp_path / "empty"))
     with pytest.raises(StorageError, match="no state to be sent yet"):
         Outgoing.make(store, str(tmp_path / "out" / "0"))
@@ -171,7 +171,7 @@ def test_what_is_complete_needs_nothing_more(outgoing, receiver):
 def test_another_offer_starts_over(sender, outgoing, receiver, tmp_path):
     send(outgoing, receiver.begin(outgoing.offer), 9)
     machine = StateMachine((), sender, sender.bookkeeping)
-    cut_to(sender, machine, 50)
+    checkpoint_to(sender, machine, 50)
     later = Outgoing.make(sender, str(tmp_path / "out" / "50"))
     incoming = receiver.begin(later.offer)
     assert incoming.resume == Resume(0, 0)

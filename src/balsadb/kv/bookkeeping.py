@@ -11,7 +11,7 @@ from balsadb.kv.lua import Kept
 from balsadb.messagepack import Decoder
 
 STATE_VERSION: Final = 5
-"""Newest version of everything in a cut. One that is not known stops the node with a sentence."""
+"""Newest version of everything in a checkpoint. One that is not known stops the node with a sentence."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
 """The same where the members have not agreed on `features.TYPES` yet; older nodes can read that."""
 STATE_VERSION_WITHOUT_USERS: Final = 3
@@ -23,7 +23,7 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     version: int
     index: int
-    """Applied index; the keys of the same cut are those right after this entry."""
+    """Applied index; the keys of the same checkpoint are those right after this entry."""
     term: int
     """Term of that entry."""
     log_time_ms: int
@@ -76,7 +76,7 @@ def decode_bookkeeping(data: bytes) -> Bookkeeping:
 
 
 def encode_bookkeeping(bookkeeping: Bookkeeping) -> bytes:
-    """Return the bookkeeping as it stands in a cut."""
+    """Return the bookkeeping as it stands in a checkpoint."""
     return msgspec.msgpack.encode(bookkeeping)
 
 

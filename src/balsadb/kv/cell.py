@@ -2,8 +2,8 @@
 
 Keys in use are set again and again. If each time a new record took the place of the former one, the processor
 would wait for memory time and again: to find that place, to find it once more among the changes for the next
-cut, and to let go of what was there. So only the first change since a cut makes a new cell, and the next ones
-overwrite that: it takes less than half of the time.
+checkpoint, and to let go of what was there. So only the first change since a checkpoint makes a new cell, and
+the next ones overwrite that: it takes less than half of the time.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class Cell:
         self.deadline_ms = deadline_ms
         """0 for a key that does not expire."""
         self.epoch = epoch
-        """Of which cut it is, counted by the store; 0 when it was read from the base. Of an earlier one than
-        the next it must never change: a frozen cut holds it, or it is on disk already."""
+        """Of which checkpoint it is, counted by the store; 0 when it was read from the base. Of an earlier
+        one than the next it must never change: a frozen checkpoint holds it, or it is on disk already."""
 
     def record(self) -> Record:
         """Return what is here now."""

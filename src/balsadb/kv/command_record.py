@@ -134,7 +134,7 @@ class Newest:
         self._bytes -= size
         self._count -= len(notes)
         for note in notes:
-            if note.wanted:  # or only a cut may have it still, and knows the entry as long
+            if note.wanted:  # or only a checkpoint may have it still, and knows the entry as long
                 note.let_go()
 
     def note(self, position: i64) -> Note:

@@ -6,9 +6,9 @@ that overwrites blindly leaves it, and it is dropped when it is due and the reco
 Which hints there are depends on the log alone, so all replicas remove the same keys at the same entries.
 
     near      the smallest hints, sorted, at most NEAR_MAX          -> due -> looked at and dropped
-    changes   hints set and dropped since the newest cut            -> freeze -> a cut
-    frozen    those of cuts that are not written yet
-    base      all hints as of the newest written cut, on disk
+    changes   hints set and dropped since the newest checkpoint            -> freeze -> a checkpoint
+    frozen    those of checkpoints that are not written yet
+    base      all hints as of the newest written checkpoint, on disk
 
 All hints below the *horizon* are in `near`; those from there on are read from the base when the time comes.
 So a million keys that expire take no more memory than a few thousand.
@@ -61,7 +61,7 @@ class HintBase(Protocol):
 
 
 class Deadlines:
-    """All hints, with what changed since the newest written cut in memory."""
+    """All hints, with what changed since the newest written checkpoint in memory."""
 
     def __init__(self, base: HintBase) -> None:
         self.restore(base)
@@ -75,7 +75,7 @@ class Deadlines:
         self._cleared = False
         """True when all hints before `_changes` were cleared away."""
         self._frozen: deque[tuple[bool, dict[bytes, bool]]] = deque()
-        """The same two of each cut that is not written, oldest first."""
+        """The same two of each checkpoint that is not written, oldest first."""
         self.refill()
 
     # ------------------------------------------------------------------ changes
@@ -177,15 +177,15 @@ class Deadlines:
             start = end
         yield from sorted(hint for hint, present in overlay.items() if present)
 
-    # --------------------------------------------------------------------- cuts
+    # --------------------------------------------------------------------- checkpoints
 
     def freeze(self) -> dict[bytes, bool]:
-        """Take the changes since the newest cut for a new one."""
+        """Take the changes since the newest checkpoint for a new one."""
         changes = self._changes
         self._frozen.append((self._cleared, changes))
         self._changes, self._cleared = {}, False
         return changes
 
     def written(self) -> None:
-        """Note that the base has the oldest cut."""
+        """Note that the base has the oldest checkpoint."""
         self._frozen.popleft()

@@ -1,9 +1,9 @@
 """Keys in memory in front of keys on disk.
 
-    changes     of entries applied since the newest cut          -> freeze -> a cut
-    cuts        frozen, being written, oldest first              -> written -> cached
-    cached      what the newest written cuts changed, and what was read, as long as memory allows
-    base        everything as of the newest written cut, on disk
+    changes     of entries applied since the newest checkpoint          -> freeze -> a checkpoint
+    checkpoints        frozen, being written, oldest first              -> written -> cached
+    cached      what the newest written checkpoints changed, and what was read, as long as memory allows
+    base        everything as of the newest written checkpoint, on disk
 
 A key is looked up in one place that holds all of the first three; only a key that is not there is read from
 the base, once. So the keys in use are answered without leaving Python, however many others there are.
@@ -16,7 +16,8 @@ the groups are sifted, oldest first. So a few keys that are overwritten for ever
 have to leave it.
 
 A key that is set needs no look at the base, but the number of keys does: was it there? Of the keys that were
-set before `presence` remembers the most. The others are counted when they are cut (`Cut.blind`).
+set before `presence` remembers the most. The others are counted when their checkpoint is built
+(`Checkpoint.blind`).
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ import msgspec
 from balsadb.errors import InvariantError
 from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.cell import Cell
-from balsadb.kv.cut import SLICE_KEYS, Base, Cut
+from balsadb.kv.checkpoint import SLICE_KEYS, Base, Checkpoint
 from balsadb.kv.deadlines import Deadlines
 from balsadb.kv.discarded import Discarded
 from balsadb.kv.merging import merged, outside
@@ -62,7 +63,7 @@ PARTS_MIN: Final = 64
 """There are always at least this many, since keys that are not on disk yet stay in memory however small that
 is."""
 CHANGE_BYTES: Final = 64
-"""What a change within a page counts for that the next cut writes anyway."""
+"""What a change within a page counts for that the next checkpoint writes anyway."""
 DISCARDED_FACTOR: Final = 4
 """When all records are taken away, at most this many times as many as memory has room for are left behind: a
 record is in a part, and in one or two groups."""
@@ -73,7 +74,7 @@ _PART_SHIFT: Final = 24
 
 
 class DeltaStore(Records):
-    """All keys, with what changed since the newest written cut in memory."""
+    """All keys, with what changed since the newest written checkpoint in memory."""
 
     def __init__(self, base: Base, keys: int, cache_bytes_max: int, presence: Presence | None = None) -> None:
         """Begin with `keys` keys on disk. `cache_bytes_max` bounds what is kept in memory without need.
@@ -88,7 +89,7 @@ class DeltaStore(Records):
         self._parts = [_new_part() for _ in range(parts)]
         """Records in memory, by some bits of their keys' hashes. None stands for a key that is not there."""
         self._epoch: i64 = 1
-        """Number of the next cut. A cell of it is among the changes, and may be overwritten."""
+        """Number of the next checkpoint. A cell of it is among the changes, and may be overwritten."""
         self._mask = parts - 1
         self._resident_keys = 0
         """How many are in all of them."""
@@ -116,12 +117,12 @@ class DeltaStore(Records):
         """Grows whenever what was in memory may have been forgotten that was written lately."""
         self._present.clear()
         self._unmarked = self.complete or self.catching_up
-        """True when some key that was set since the newest cut may have no mark."""
+        """True when some key that was set since the newest checkpoint may have no mark."""
         self._changes: dict[bytes, Cell | None] = {}
         self._blind: set[bytes] = set()
         self.changed_bytes = 0
-        """Bytes of keys and values written since the newest cut."""
-        self.cuts: deque[Cut] = deque()
+        """Bytes of keys and values written since the newest checkpoint."""
+        self.checkpoints: deque[Checkpoint] = deque()
         """Frozen and not yet written, oldest first."""
         self._cached: deque[tuple[dict[bytes, Cell | None], int, bool]] = deque()
         """Groups of records that are also in the base, with their bytes, and True where their keys have to be
@@ -136,12 +137,12 @@ class DeltaStore(Records):
         self._read: dict[bytes, Cell | None] = {}
         self._read_bytes = 0
         self.cleared = False
-        """True when all keys were taken away since the newest cut."""
+        """True when all keys were taken away since the newest checkpoint."""
         self._dropped: list[Range] = []
         """Names that were dropped since then."""
         self._clears = 0
-        """How often that has happened since the newest written cut. Meanwhile no look at the base is of use:
-        memory is complete, and stays so."""
+        """How often that has happened since the newest written checkpoint. Meanwhile no look at the base is
+        of use: memory is complete, and stays so."""
 
     @property
     def cached_bytes(self) -> int:
@@ -198,7 +199,7 @@ class DeltaStore(Records):
         part = self._parts[hashed >> _PART_SHIFT & mask]
         former = part.get(key, _MISSING)
         if former is not None and former.epoch == self._epoch:
-            if isinstance(value, Page):  # a transaction's copy of a page that the next cut writes anyway
+            if isinstance(value, Page):  # a transaction's copy of a page that is written anyway
                 self.changed_bytes -= min(value.size, len(former.value))
             former.value, former.index, former.position = value, index, position
             former.deadline_ms = deadline_ms
@@ -210,14 +211,14 @@ class DeltaStore(Records):
         ):
             self._count += 1
             if former is _MISSING and not self.complete:
-                # No look at the disk for what is overwritten anyway: the cut will count.
+                # No look at the disk for what is overwritten anyway: the checkpoint will count.
                 self._blind.add(key)
         part[key] = self._changes[key] = Cell(value, index, position, deadline_ms, self._epoch)
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return the page of a record that is there, to be changed in place by the command at a position.
 
-        It is a copy when a cut or the disk has it as it is.
+        It is a copy when a checkpoint or the disk has it as it is.
         """
         cell = self._part(name).get(name, _MISSING)
         if cell is not None and cell.epoch == self._epoch:
@@ -239,8 +240,8 @@ class DeltaStore(Records):
     def drop(self, ranges: list[Range], count: int) -> None:
         """Take away all `count` records in ranges of names that are no longer used.
 
-        In constant time: a range deletion follows the next cut, and in memory they leave like all unused
-        records.
+        In constant time: a range deletion follows the next checkpoint, and in memory they leave like all
+        unused records.
         """
         self._dropped += ranges
         self._count -= count
@@ -262,7 +263,7 @@ class DeltaStore(Records):
         self.changed_bytes += len(hint)
 
     def clear(self) -> None:
-        """Take all keys away: a mark, and a range deletion in the next cut (rule S5)."""
+        """Take all keys away: a mark, and a range deletion in the next checkpoint (rule S5)."""
         self.deadlines.clear()
         self._discard_all()
         self._present.clear()
@@ -291,7 +292,7 @@ class DeltaStore(Records):
 
     @property
     def changed_keys(self) -> int:
-        """Number of keys changed since the newest cut."""
+        """Number of keys changed since the newest checkpoint."""
         return len(self._changes)
 
     @property
@@ -301,8 +302,8 @@ class DeltaStore(Records):
 
     def __len__(self) -> int:
         """Return the number of keys. Looks at the disk for keys that were set blindly."""
-        for cut in self.cuts:
-            while self.count(cut):
+        for checkpoint in self.checkpoints:
+            while self.count(checkpoint):
                 pass
         if self._blind:
             self._count -= self.base.count_present(sorted(self._blind))
@@ -328,17 +329,17 @@ class DeltaStore(Records):
     def _dropped_ranges(self) -> list[Range]:
         """Return the names that were dropped and may still be on disk."""
         ranges: list[Range] = []
-        for cut in self.cuts:
-            ranges = cut.dropped if cut.cleared else ranges + cut.dropped
+        for checkpoint in self.checkpoints:
+            ranges = checkpoint.dropped if checkpoint.cleared else ranges + checkpoint.dropped
         return self._dropped if self.cleared else ranges + self._dropped
 
     def _layers(self) -> list[dict[bytes, Cell | None]]:
         """Return what is not in the base, oldest first; without what was cleared away."""
         layers: list[dict[bytes, Cell | None]] = []
-        for cut in self.cuts:
-            if cut.cleared:
+        for checkpoint in self.checkpoints:
+            if checkpoint.cleared:
                 layers.clear()
-            layers.append(cut.changes)
+            layers.append(checkpoint.changes)
         return [self._changes] if self.cleared else [*layers, self._changes]
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
@@ -361,7 +362,7 @@ class DeltaStore(Records):
         return [(key, keys[key]) for key in some], upper
 
     def last_key(self, end: bytes) -> bytes | None:
-        """Return the greatest key before `end`, or None; one that was removed since the newest cut may
+        """Return the greatest key before `end`, or None; one that was removed since the newest checkpoint may
         stand in."""
         greatest = None if self._clears else self.base.last_key(end)
         for layer in self._layers():
@@ -411,11 +412,11 @@ class DeltaStore(Records):
                 if not self.trim():
                     break
 
-    # ------------------------------------------------------------------- cuts
+    # ------------------------------------------------------------------- checkpoints
 
-    def freeze(self, bookkeeping: Bookkeeping) -> Cut:
-        """Take all changes since the newest cut into a new one."""
-        cut = Cut(
+    def freeze(self, bookkeeping: Bookkeeping) -> Checkpoint:
+        """Take all changes since the newest checkpoint into a new one."""
+        checkpoint = Checkpoint(
             msgspec.structs.replace(bookkeeping, keys=self._count),
             self._changes,
             self._blind,
@@ -429,50 +430,55 @@ class DeltaStore(Records):
         self._changes, self._blind, self.changed_bytes, self.cleared = {}, set(), 0, False
         self._dropped = []
         self._epoch += 1
-        self.cuts.append(cut)
-        return cut
+        self.checkpoints.append(checkpoint)
+        return checkpoint
 
-    def count(self, cut: Cut) -> bool:
-        """Count some keys of a cut that were set blindly; tell whether there are more.
+    def count(self, checkpoint: Checkpoint) -> bool:
+        """Count some keys of a checkpoint that were set blindly; tell whether there are more.
 
-        Every cut before it must be counted, and none of its own may be written: the base has to be older.
+        Every checkpoint before it must be counted, and none of its own may be written: the base has to be
+        older.
         """
-        some = self.uncounted(cut)
+        some = self.uncounted(checkpoint)
         if some:
-            self.counted(cut, some, self.base.count_present(some))
-        return bool(cut.blind)
+            self.counted(checkpoint, some, self.base.count_present(some))
+        return bool(checkpoint.blind)
 
-    def uncounted(self, cut: Cut) -> list[bytes]:
-        """Return some keys of a cut that were set blindly and are not counted, for `counted`."""
-        return sorted(islice(cut.blind, COUNTED_KEYS))
+    def uncounted(self, checkpoint: Checkpoint) -> list[bytes]:
+        """Return some keys of a checkpoint that were set blindly and are not counted, for `counted`."""
+        return sorted(islice(checkpoint.blind, COUNTED_KEYS))
 
-    def counted(self, cut: Cut, keys: Sequence[bytes], present: int) -> None:
+    def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
         """Note how many of the keys are in the base, which may have been found out in a worker thread."""
-        if keys[0] not in cut.blind:
+        if keys[0] not in checkpoint.blind:
             return  # a caller that needed the exact number has counted all of them meanwhile
-        cut.blind.difference_update(keys)
+        checkpoint.blind.difference_update(keys)
         later = False
-        for other in self.cuts:
+        for other in self.checkpoints:
             if later and other.cleared:
                 return  # from here on nothing counts that was there before
-            later = later or other is cut
+            later = later or other is checkpoint
             if later:
                 left = other.bookkeeping.keys - present
                 other.bookkeeping = msgspec.structs.replace(other.bookkeeping, keys=left)
         if not self.cleared:
             self._count -= present
 
-    def written(self, cut: Cut) -> None:
-        """Note that the base has the oldest cut."""
-        if not self.cuts or self.cuts[0] is not cut:
-            raise InvariantError(f"the cut at {cut.index} is written and is not the oldest")
-        self.cuts.popleft()
+    def written(self, checkpoint: Checkpoint) -> None:
+        """Note that the base has the oldest checkpoint."""
+        if not self.checkpoints or self.checkpoints[0] is not checkpoint:
+            raise InvariantError(f"the checkpoint at {checkpoint.index} is written and is not the oldest")
+        self.checkpoints.popleft()
         self.deadlines.written()
-        self._clears -= cut.cleared
+        self._clears -= checkpoint.cleared
         if self._clears:
-            self.discarded.add(cut.changes)  # everything in it was cleared away since
+            self.discarded.add(checkpoint.changes)  # everything in it was cleared away since
         else:
-            self._keep(cut.changes, cut.size + len(cut.changes) * RECORD_MEMORY_BYTES, cut.unmarked)
+            self._keep(
+                checkpoint.changes,
+                checkpoint.size + len(checkpoint.changes) * RECORD_MEMORY_BYTES,
+                checkpoint.unmarked,
+            )
             self.trim()
 
     def _keep(self, group: dict[bytes, Cell | None], size: int, unmarked: bool) -> None:
@@ -494,7 +500,7 @@ class DeltaStore(Records):
     def trim(self) -> bool:
         """Forget some of what is of no use, or what memory has no room for; tell whether there is more.
 
-        A slice at a time: to forget all of a large cut takes several milliseconds.
+        A slice at a time: to forget all of a large checkpoint takes several milliseconds.
         """
         left = self.discarded.give_back(SLICE_KEYS)
         if self._clears:
@@ -534,7 +540,7 @@ class DeltaStore(Records):
     def _forget(self, count: int) -> None:
         """Take some records of the leaving group out of memory; of one that is sifted, what is too old."""
         present, group, sifted = self._present, self._leaving, self._sifted
-        needed = [self._changes, *(cut.changes for cut in self.cuts)]
+        needed = [self._changes, *(checkpoint.changes for checkpoint in self.checkpoints)]
         lately = False
         for _ in range(count):
             key, cell = group.popitem()

@@ -50,8 +50,8 @@ class Discarded:
     def leaving(self) -> bool:
         """Tell whether there are some, but not too many.
 
-        Of millions that takes seconds, for which no cut should wait. But it must wait when all records are
-        taken away again and again, or memory would grow for ever.
+        Of millions that takes seconds, for which no checkpoint should wait. But it must wait when all records
+        are taken away again and again, or memory would grow for ever.
         """
         return 0 < self.keys <= self._keys_max
 

@@ -38,12 +38,12 @@ FIELDS_EXPIRED_MAX: Final = 32
 SCRIPTS_MAX: Final = 1_024
 """Scripts that EVALSHA knows."""
 SCRIPTS_BYTES_MAX: Final = 1024 * 1024
-"""What they take together. Every cut writes them all."""
+"""What they take together. Every checkpoint writes them all."""
 
 LIBRARIES_MAX: Final = 1_024
 """Libraries of functions that FCALL can run."""
 LIBRARIES_BYTES_MAX: Final = 512 * 1024
-"""What they take together. Every cut and the description of a backup hold them all."""
+"""What they take together. Every checkpoint and the description of a backup hold them all."""
 
 SESSIONS_MAX: Final = 131_072
 """Living sessions; past it none is opened."""
@@ -72,4 +72,5 @@ USER_PASSWORDS_MAX: Final = 8
 USER_PATTERNS_MAX: Final = 64
 """Key patterns of a user."""
 USERS_BYTES_MAX: Final = 256 * 1024
-"""What all users together take in the state; past it a change is refused. Every cut writes them all."""
+"""What all users together take in the state; past it a change is refused. Every checkpoint writes them
+all."""

@@ -18,8 +18,8 @@ from balsadb.kv.batch import decode_batch
 from balsadb.kv.batch_content import AskedBatch, Asker, Batch, SelectedBatch
 from balsadb.kv.bookkeeping import Bookkeeping, version_of
 from balsadb.kv.census import Share, count_types
+from balsadb.kv.checkpoint import Base, Checkpoint
 from balsadb.kv.commands.scans import place
-from balsadb.kv.cut import Base, Cut
 from balsadb.kv.databases import DATABASES
 from balsadb.kv.deadlines import split_hint
 from balsadb.kv.delta import DeltaStore
@@ -192,10 +192,11 @@ class StateMachine:
         self._expiring = (self.sessions, *self._expiring[1:])
         self._pass_time()
 
-    def freeze(self) -> Cut:
-        """Take what changed since the newest cut, and all the rest of the state, into a cut (rule C2)."""
+    def freeze(self) -> Checkpoint:
+        """Take what changed since the newest checkpoint, and all the rest of the state, into a checkpoint
+        (rule C2)."""
         level, databases = self.level, self._space.databases
-        cut = self.store.freeze(
+        checkpoint = self.store.freeze(
             Bookkeeping(
                 version=version_of(self.users.data, level),
                 index=self.applied_index,
@@ -216,8 +217,8 @@ class StateMachine:
                 events=self._space.classes,
             )
         )
-        cut.sessions = self.sessions.freeze()
-        return cut
+        checkpoint.sessions = self.sessions.freeze()
+        return checkpoint
 
     @property
     def programs(self) -> tuple[int, int, int]:
@@ -227,12 +228,12 @@ class StateMachine:
 
     @property
     def changed_keys(self) -> int:
-        """Keys and sessions that changed since the newest cut."""
+        """Keys and sessions that changed since the newest checkpoint."""
         return self.store.changed_keys + self.sessions.changed
 
     @property
     def changed_bytes(self) -> int:
-        """Bytes of keys, values and sessions written since the newest cut."""
+        """Bytes of keys, values and sessions written since the newest checkpoint."""
         return self.store.changed_bytes + self.sessions.changed_bytes
 
     @property

@@ -1,11 +1,11 @@
-"""A base in memory: what cuts are written to in tests and behind the simulator's disk."""
+"""A base in memory: what checkpoints are written to in tests and behind the simulator's disk."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from heapq import nsmallest
 
-from balsadb.kv.cut import decode_record
+from balsadb.kv.checkpoint import decode_record
 from balsadb.kv.names import Range
 from balsadb.kv.store import Record, deadline_of
 
@@ -64,7 +64,7 @@ class MemoryBase:
         self.hint_set: set[bytes] = set()
         self.stored_sessions: dict[bytes, bytes] = {}
         self.data = b""
-        """The newest bookkeeping, encoded; empty before the first cut."""
+        """The newest bookkeeping, encoded; empty before the first checkpoint."""
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""

@@ -2,7 +2,7 @@
 
 A small collection is one object in the record of its key. Of a larger one that object holds the root of each
 tree, and the nodes below are *pages*: records of their own (`names.page_name`). In memory all of them stay
-objects, which are changed in place; a cut encodes those that changed since the one before.
+objects, which are changed in place; a checkpoint encodes those that changed since the one before.
 
     Collection   kind, where its pages are, one root for each tree
     Leaf         items in their order: keys, and values beside them

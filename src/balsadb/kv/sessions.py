@@ -61,7 +61,7 @@ _OK_BYTES: Final = reply_bytes(OK)
 """Known beforehand: nearly all replies are this one, and `reply_bytes` is never compiled."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""Era of a session that is in no cut of this process."""
+"""Era of a session that is in no checkpoint of this process."""
 
 _KEPT_FOR_DEFAULT: Final = 4
 """A quarter of all room is for `default` alone, so that the operator and its Clerks are never locked out."""
@@ -71,7 +71,7 @@ _Revision = tuple[int, int]
 
 
 class Session:
-    """One session. Once a cut has it, it is not changed any more: a copy takes its place."""
+    """One session. Once a checkpoint has it, it is not changed any more: a copy takes its place."""
 
     __slots__ = ("bytes", "done", "era", "floor", "heard", "heard_ms", "id", "nonce", "owner", "ttl_ms")
 
@@ -171,7 +171,7 @@ class Sessions:
         """Gives the notes of commands."""
         self._changes: dict[bytes, Session | None] = {}
         self.changed_bytes = 0
-        """What changed since the newest cut, in bytes, about."""
+        """What changed since the newest checkpoint, in bytes, about."""
         self._era = _NEW + 1
 
     def __len__(self) -> int:
@@ -406,15 +406,15 @@ class Sessions:
         self._changes[session.id] = None
         self.changed_bytes += len(session.id)
 
-    # ------------------------------------------------------- cuts and digests
+    # ------------------------------------------------------- checkpoints and digests
 
     @property
     def changed(self) -> int:
-        """Number of sessions changed since the newest cut."""
+        """Number of sessions changed since the newest checkpoint."""
         return len(self._changes)
 
     def freeze(self) -> dict[bytes, Session | None]:
-        """Return the sessions changed since the cut before, None for those that ended.
+        """Return the sessions changed since the checkpoint before, None for those that ended.
 
         They are not changed any more: a change makes a copy.
         """

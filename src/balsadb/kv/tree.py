@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from balsadb.kv.keyspace import Keyspace
 
 LEAF_ITEMS: Final = 64
-"""Items of a leaf. Each change of one writes the whole leaf in the next cut."""
+"""Items of a leaf. Each change of one writes the whole leaf in the next checkpoint."""
 BRANCH_ITEMS: Final = 128
 """Children of a branch."""
 NODE_BYTES: Final = 8 * 1024

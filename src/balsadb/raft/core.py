@@ -168,7 +168,7 @@ class Core:
             self.adopt_configuration()
 
     def compact(self, index: Index) -> None:
-        """Let the log begin behind `index`, which a durable cut of the state includes (thesis 5.1)."""
+        """Let the log begin behind `index`, which a durable checkpoint of the state includes (thesis 5.1)."""
         term = self.log.term_at(index)
         self.log.compact(index)
         self.disk.start_at(LogStart(index, term, True))

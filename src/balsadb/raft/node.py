@@ -377,7 +377,8 @@ class Node:
         applying.applied(self._core, index)
 
     def compact(self, index: Index) -> None:
-        """Forget the log up to `index`, which a durable cut includes; nothing when it is gone already."""
+        """Forget the log up to `index`, which a durable checkpoint includes; nothing when it is gone
+        already."""
         if index > self._log.base_index:
             self._core.compact(index)
 

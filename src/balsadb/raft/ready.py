@@ -14,7 +14,7 @@ The driver takes a `Ready` and does, in any order it likes:
   or term changed; ask again under a new context (rule R3).
 * `fetches`: read these entries back from the WAL and hand them to `Node.fetched` (rule B2).
 * `answers`: what became of requests for other members that were made on this node.
-* `snapshots`: send these followers the state as of a durable cut, and report to `Node.snapshot_ended`.
+* `snapshots`: send these followers the state as of a durable checkpoint, and report to `Node.snapshot_ended`.
 """
 
 from __future__ import annotations

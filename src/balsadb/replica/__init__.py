@@ -14,8 +14,8 @@ A `Replica` holds a Raft node and a state machine and keeps the promise that any
    Entries behind it that no client of this node waits for may be applied later, after its clients have sent
    their next commands.
 5. Keys that an entry or a read needs and that are not in memory are read before it runs (`prefetch.py`).
-6. Now and then what has changed is frozen into a cut for the disk, after which old log may go (`cuts.py`);
-   and a state of another node takes the place of this one's (rules C1-C5).
+6. Now and then what has changed is frozen into a checkpoint for the disk, after which old log may go
+   (`checkpoints.py`); and a state of another node takes the place of this one's (rules C1-C5).
 
 Everything is decided synchronously inside `Replica.turn`, which returns what the driver has to do.
 The server and the simulator run this same object.

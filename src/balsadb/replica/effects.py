@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.cut import Cut
+from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.observed import Publication
 from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
@@ -17,7 +17,7 @@ class Effects:
 
     __slots__ = (
         "again",
-        "cuts",
+        "checkpoints",
         "fetches",
         "finished",
         "messages",
@@ -40,8 +40,8 @@ class Effects:
         """Read back from the WAL, then call `Replica.fetched`."""
         self.finished = finished
         """Answered requests, in the order answered."""
-        self.cuts: list[Cut] = []
-        """Write these to the state on disk, in order, then call `Replica.cut_written`."""
+        self.checkpoints: list[Checkpoint] = []
+        """Write these to the state on disk, in order, then call `Replica.checkpoint_written`."""
         self.snapshots: list[tuple[NodeId, Index]] = []
         """Send these followers the state on disk, not older than as of the index; then call
         `Replica.snapshot_ended`."""

@@ -1,4 +1,4 @@
-"""Runs on the state machine what has its turn: committed entries, reads, and the cuts between them.
+"""Runs on the state machine what has its turn: committed entries, reads, and the checkpoints between them.
 
 A read runs between two entries, and both wait until the keys that they need are in memory (rule R5).
 """
@@ -11,8 +11,8 @@ from typing import Final
 
 from balsadb.errors import DataError
 from balsadb.kv.bookkeeping import Bookkeeping
+from balsadb.kv.checkpoint import Base
 from balsadb.kv.commands.changes import NOT_KEPT
-from balsadb.kv.cut import Base
 from balsadb.kv.event_classes import FOLLOWED, show_classes
 from balsadb.kv.features import TYPES
 from balsadb.kv.machine import StateMachine
@@ -23,7 +23,7 @@ from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.blocking import BlockedCommands
-from balsadb.replica.cuts import Cuts
+from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.effects import Effects
 from balsadb.replica.identity import OLD_META, later_start
 from balsadb.replica.levels import FeatureLevels
@@ -53,7 +53,7 @@ class Executor:
         machine: StateMachine,
         boot: int,
         options: ReplicaOptions,
-        cuts: Cuts,
+        checkpoints: Checkpoints,
         waiters: Waiters,
         requests: OpenRequests,
         proposals: Proposals,
@@ -65,7 +65,7 @@ class Executor:
         self._machine = machine
         self._boot = boot
         self._options = options
-        self._cuts = cuts
+        self._checkpoints = checkpoints
         self._requests = requests
         self._proposals = proposals
         self._membership = membership
@@ -73,7 +73,7 @@ class Executor:
         self._own_entries = own_entries
         self._observed = machine.observed
         self.handed: deque[Entry] = deque()
-        """Committed entries that are not applied yet, because a cut has to come first."""
+        """Committed entries that are not applied yet, because a checkpoint has to come first."""
         self.due: deque[Request] = deque()
         """Reads that may be answered from the state as it is, in order, once their keys are in memory."""
         self.blocked = BlockedCommands(machine, waiters, requests, proposals, self.due)
@@ -95,10 +95,10 @@ class Executor:
     # ---------------------------------------------------------------- entries
 
     def apply(self, effects: Effects, now_ms: int) -> None:
-        """Apply what was handed out, as far as cuts and keys that must be read first allow."""
+        """Apply what was handed out, as far as checkpoints and keys that must be read first allow."""
         handed, machine, options = self.handed, self._machine, self._options
         store = machine.store
-        while handed and not self.installing and (not self._cuts.due or self.freeze(effects)):
+        while handed and not self.installing and (not self._checkpoints.due or self.freeze(effects)):
             if self.spent_bytes >= options.apply_bytes_max:
                 # A few bytes of log can write megabytes (rule S5): others get their turn.
                 effects.again = True
@@ -235,26 +235,26 @@ class Executor:
                     stopwatch.note(command, stopwatch.last - before)
         return replies
 
-    # ------------------------------------------------------- cuts and other states
+    # ------------------------------------------------------- checkpoints and other states
 
     def freeze(self, effects: Effects) -> bool:
-        """Make a cut of what is applied; False when it can't be made now."""
-        cut = None if self.installing else self._cuts.freeze()
-        if cut is not None:
-            effects.cuts.append(cut)
-        return cut is not None
+        """Make a checkpoint of what is applied; False when it can't be made now."""
+        checkpoint = None if self.installing else self._checkpoints.freeze()
+        if checkpoint is not None:
+            effects.checkpoints.append(checkpoint)
+        return checkpoint is not None
 
     @property
-    def waits_for_cuts(self) -> bool:
-        """Tell whether committed entries wait until a cut is written, and clients with them."""
-        return bool(self.handed and self._machine.store.cuts) and self._cuts.due
+    def waits_for_checkpoints(self) -> bool:
+        """Tell whether committed entries wait until a checkpoint is written, and clients with them."""
+        return bool(self.handed and self._machine.store.checkpoints) and self._checkpoints.due
 
     def begin_install(self, index: Index) -> bool:
-        """Prepare for the state as of `index`: nothing is applied and no cut is made until `install`.
+        """Prepare for the state as of `index`: nothing is applied and no checkpoint is made until `install`.
 
-        False: not now, because this node has applied as much, leads, or still writes cuts.
+        False: not now, because this node has applied as much, leads, or still writes checkpoints.
         """
-        if self.installing or self._machine.store.cuts or not self._node.begin_restore(index):
+        if self.installing or self._machine.store.checkpoints or not self._node.begin_restore(index):
             return False
         self.installing = True
         return True
@@ -282,7 +282,7 @@ class Executor:
         if self._observed.tracking:
             self.touched.append(Touched(None, state.index, None))
         self.missed = True  # what the entries have published which this node passes over
-        self._cuts.durable_index = state.index
+        self._checkpoints.durable_index = state.index
         self._membership.take(configuration)
         # rule P4: payloads that ran elsewhere meanwhile have no replies here.
         origin = self._machine.origins.get(node.id)

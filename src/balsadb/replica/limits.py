@@ -14,7 +14,7 @@ WRITE_BYTES: Final = 512
 writes consist mostly of it, and a log of them must go as early as any other."""
 
 
-_CUT_SHARE_MIN: Final = 0.7
+_CHECKPOINT_SHARE_MIN: Final = 0.7
 _GOLDEN: Final = 0.618034
 """Multiples of the golden ratio, without what is before the point, lie well apart for whichever few ids."""
 
@@ -43,14 +43,15 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """Bytes of requests held by this node. Past it requests are refused with -TRYAGAIN."""
     apply_bytes_max: int = 4 * 1024 * 1024
     """Bytes that the entries applied in one turn may write; one entry is always applied."""
-    cut_keys_max: int = 65_536
-    """Keys that may change before a cut takes them (rule C1)."""
-    cut_bytes_max: int = 32 * 1024 * 1024
-    """Bytes that may be written before a cut takes them."""
-    cuts_max: int = 2
-    """Cuts that are not yet written. Past that the node applies no more entries: the disk is behind."""
+    checkpoint_keys_max: int = 65_536
+    """Keys that may change before a checkpoint takes them (rule C1)."""
+    checkpoint_bytes_max: int = 32 * 1024 * 1024
+    """Bytes that may be written before a checkpoint takes them."""
+    checkpoints_max: int = 2
+    """Checkpoints that are not yet written. Past that the node applies no more entries: the disk is
+    behind."""
     release_bytes: int = 32 * 1024 * 1024
-    """A cut is made after this many bytes of log, however few keys they change, so that the log can be
+    """A checkpoint is made after this many bytes of log, however few keys they change, so that the log can be
     shortened."""
     prefetch_keys_max: int = 4_096
     """Keys that are read from the disk at a time before what needs them runs (rule R5)."""
@@ -76,15 +77,16 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
 
 
 def staggered(options: ReplicaOptions, node: NodeId) -> ReplicaOptions:
-    """Return options with which a node makes its cuts after 70 to 100 % of what is given, as its id has it.
+    """Return options with which a node makes its checkpoints after 70 to 100 % of what is given, as its id
+    has it.
 
-    All nodes apply the same entries. With the same bounds all would write their cuts, and merge them, at the
-    same time, and clients would wait for a majority of busy nodes.
+    All nodes apply the same entries. With the same bounds all would write their checkpoints, and merge them,
+    at the same time, and clients would wait for a majority of busy nodes.
     """
-    share = _CUT_SHARE_MIN + (1 - _CUT_SHARE_MIN) * (node * _GOLDEN % 1)
+    share = _CHECKPOINT_SHARE_MIN + (1 - _CHECKPOINT_SHARE_MIN) * (node * _GOLDEN % 1)
     return structs.replace(
         options,
-        cut_keys_max=max(1, int(options.cut_keys_max * share)),
-        cut_bytes_max=max(1, int(options.cut_bytes_max * share)),
+        checkpoint_keys_max=max(1, int(options.checkpoint_keys_max * share)),
+        checkpoint_bytes_max=max(1, int(options.checkpoint_bytes_max * share)),
         release_bytes=max(1, int(options.release_bytes * share)),
     )

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.cut import Base
+from balsadb.kv.checkpoint import Base
 from balsadb.kv.deadlines import REFILL_HINTS
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.store import Record

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.cut import Base, Cut
+from balsadb.kv.checkpoint import Base, Checkpoint
 from balsadb.kv.features import NEWEST
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.observed import Stopwatch
@@ -21,7 +21,7 @@ from balsadb.raft.replication import check_proposal
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.changes import Changes
-from balsadb.replica.cuts import Cuts
+from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.disk import DiskPace
 from balsadb.replica.durability import Durability
 from balsadb.replica.effects import Effects
@@ -80,7 +80,7 @@ class Replica:
         `boot` counts the starts of a process on this data directory and was raised and synced before
         (rule P2). `store_id` and `client_address` are this node's own identity. `fresh_cluster_id` is 16
         random bytes: the name of the cluster, should this node become its first leader (rule W5). `log_bytes`
-        is how much log there is that a durable cut could let go.
+        is how much log there is that a durable checkpoint could let go.
         """
         self.node = node
         self.machine = machine
@@ -100,7 +100,7 @@ class Replica:
         self._reads = Reads(node, options)
         self._changes = Changes(node, options.resend_ms)
         self.durability = Durability(node)
-        self._cuts = Cuts(node, machine, options, log_bytes)
+        self._checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
         self._levels = FeatureLevels(node.id, machine, self._proposals, self.membership)
         self._own_entries = OwnEntries(
@@ -117,7 +117,7 @@ class Replica:
             machine,
             boot,
             options,
-            self._cuts,
+            self._checkpoints,
             self._waiters,
             self.requests,
             self._proposals,
@@ -181,7 +181,7 @@ class Replica:
             or executor.handed
             or executor.due
             or self.requests.ripe
-            or self._cuts.wanted
+            or self._checkpoints.wanted
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
             or self._reads.waiting
@@ -350,23 +350,23 @@ class Replica:
         self.node.fetched(fetch, entries)
 
     def take_snapshot(self) -> None:
-        """Make a cut soon, and let the log before it go."""
-        self._cuts.wanted = True
+        """Make a checkpoint soon, and let the log before it go."""
+        self._checkpoints.wanted = True
 
-    def cut_written(self, cut: Cut, tail_first: Index) -> None:
-        """Note that the oldest cut is in the base, durably; the log before it may go.
+    def checkpoint_written(self, checkpoint: Checkpoint, tail_first: Index) -> None:
+        """Note that the oldest checkpoint is in the base, durably; the log before it may go.
 
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
-        self._cuts.written(cut, tail_first)
+        self._checkpoints.written(checkpoint, tail_first)
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
         """Note that a follower is being sent the state as of `index`, of `size` bytes."""
-        self._cuts.sending(follower, index, size)
+        self._checkpoints.sending(follower, index, size)
 
     def snapshot_ended(self, follower: NodeId, index: Index) -> None:
         """Note that a follower has the state as of `index`, or, with 0, that it could not be sent."""
-        self._cuts.sent(follower)
+        self._checkpoints.sent(follower)
         self.node.snapshot_ended(follower, index)
 
     def transfer(self, to: NodeId = NO_NODE) -> NodeId:
@@ -374,9 +374,9 @@ class Replica:
         return self.node.transfer_leadership(to)
 
     def begin_install(self, index: Index) -> bool:
-        """Prepare for the state as of `index`: nothing is applied and no cut is made until `install`.
+        """Prepare for the state as of `index`: nothing is applied and no checkpoint is made until `install`.
 
-        False: not now, because this node has applied as much, leads, or still writes cuts.
+        False: not now, because this node has applied as much, leads, or still writes checkpoints.
         """
         return self._executor.begin_install(index)
 
@@ -409,7 +409,7 @@ class Replica:
         node, requests = self.node, self.requests
         if node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
-            self._cuts.wanted = True  # a start elects a leader before it has applied its log
+            self._checkpoints.wanted = True  # a start elects a leader before it has applied its log
         if self._listened or self._observed.tracking or len(self._waiters):
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
@@ -496,7 +496,7 @@ class Replica:
             before = machine.applied_index
             if executor.handed:
                 executor.apply(effects, now_ms)
-            elif self._cuts.wanted:
+            elif self._checkpoints.wanted:
                 executor.freeze(effects)
             if machine.applied_index > before:  # reads may have been confirmed while entries had to wait
                 executor.due.extend(reads.runnable(machine.applied_index))
@@ -550,14 +550,14 @@ class Replica:
         if ready.write is not None:
             effects.write = ready.write
             self._disk.began(self.now_ms)
-            self._cuts.logged(ready.write)
+            self._checkpoints.logged(ready.write)
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
-            if self._cuts.durable_index >= least:
+            if self._checkpoints.durable_index >= least:
                 effects.snapshots.append((follower, least))
             else:
-                self._cuts.wanted = True  # it will ask again
+                self._checkpoints.wanted = True  # it will ask again
         for response in ready.answers:
             outcome = self._changes.answered(response, self.now_ms)
             if outcome is not None:
@@ -588,19 +588,19 @@ class Replica:
         """Take the records of keys that were wanted."""
         self._executor.prefetcher.take(prefetch, records)
 
-    # ------------------------------------------------------------------------- cuts
+    # ------------------------------------------------------------------------- checkpoints
 
     @property
     def snapshot_index(self) -> Index:
-        """Index of the newest durable cut: what a start begins with."""
-        return self._cuts.durable_index
+        """Index of the newest durable checkpoint: what a start begins with."""
+        return self._checkpoints.durable_index
 
     @property
-    def cut_near(self) -> bool:
-        """Tell whether the cut that is being written should be done soon (`Cuts.near`)."""
-        return self._cuts.near
+    def checkpoint_near(self) -> bool:
+        """Tell whether the checkpoint that is being written should be done soon (`Checkpoints.near`)."""
+        return self._checkpoints.near
 
     @property
-    def waits_for_cuts(self) -> bool:
-        """Tell whether committed entries wait until a cut is written, and clients with them."""
-        return self._executor.waits_for_cuts
+    def waits_for_checkpoints(self) -> bool:
+        """Tell whether committed entries wait until a checkpoint is written, and clients with them."""
+        return self._executor.waits_for_checkpoints

@@ -67,8 +67,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     padding_bytes: int = 0
     """Length of values that are written beside the clients' own, so that a write has many sectors."""
     small_cuts: bool = False
-    """Cuts after a few keys, and a log that is let go after a few entries, so that followers which were away
-    need a snapshot."""
+    """Checkpoints after a few keys, and a log that is let go after a few entries, so that followers which
+    were away need a snapshot."""
     collecting: bool = True
     """False: no command waits for others, so each that comes alone has an entry of its own."""
     log_bytes_max: int = 0

@@ -1,8 +1,8 @@
 """The event loop and the worker threads of one simulated process.
 
-The drive loop and the writer of cuts of a real server run on it: it has the part of asyncio's loop that they
-use, in simulated time. A round of callbacks comes a moment after its input, a thread takes a while before it
-does its work and before the loop hears of it, and timers are late.
+The drive loop and the writer of checkpoints of a real server run on it: it has the part of asyncio's loop
+that they use, in simulated time. A round of callbacks comes a moment after its input, a thread takes a while
+before it does its work and before the loop hears of it, and timers are late.
 """
 
 from __future__ import annotations

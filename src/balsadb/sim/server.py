@@ -1,8 +1,8 @@
 """One simulated machine: a disk that survives, and now and then a process on it.
 
-The process is the production code: `replica`, `raft`, `kv`, the WAL, the drive loop and the writer of cuts,
-on the event loop of `loop.py`. This module is the machine: it starts, kills and pauses the process, and tells
-the checkers what it sees of it.
+The process is the production code: `replica`, `raft`, `kv`, the WAL, the drive loop and the writer of
+checkpoints, on the event loop of `loop.py`. This module is the machine: it starts, kills and pauses the
+process, and tells the checkers what it sees of it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from balsadb.replica import Replica, ReplicaOptions
 from balsadb.replica.limits import staggered
 from balsadb.replica.request import Request
 from balsadb.server.peers.snapshots import Line, SnapshotReceiver, SnapshotSender
-from balsadb.server.runtime.cuts import CutWriter
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
 from balsadb.sim.clerks import ClientPort
@@ -120,7 +120,7 @@ class Server:
         self._loop = self._new_loop()
         self._log_disk: SimulatedLogDisk | None = None
         self._driver: Driver | None = None
-        self._cuts: CutWriter | None = None
+        self._checkpoints: CheckpointWriter | None = None
         self._receiver: SnapshotReceiver | None = None
         self._preempted_s = 0.0
         """For how long the process did not run while it took the time by its clock."""
@@ -237,21 +237,21 @@ class Server:
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
         store = cast(StateStore, self._store)  # what is used of it
-        cuts = self._cuts = CutWriter(
+        checkpoints = self._checkpoints = CheckpointWriter(
             replica, self._wal, store, self._tail_bytes, loop, driver.wake, self.seconds
         )
         self._receiver = SnapshotReceiver(
             driver,
-            cuts,
+            checkpoints,
             cast(StateDirectory, self.state),
             partial(SimulatedIncoming, self.state, self._received),
         )
-        sender = SnapshotSender(driver, cuts, self._world.servers, self._call, self._copy_state, loop)
+        sender = SnapshotSender(driver, checkpoints, self._world.servers, self._call, self._copy_state, loop)
         driver.peers = self
         driver.on_configuration = self._configuration_changed
-        driver.on_cuts = cuts.add
-        driver.on_wait = cuts.pause
-        driver.on_collect = cuts.collect
+        driver.on_checkpoints = checkpoints.add
+        driver.on_wait = checkpoints.pause
+        driver.on_collect = checkpoints.collect
         driver.on_snapshot = sender.send
         driver.on_finished = self._answer
         driver.on_published = partial(self._world.published, self)
@@ -299,9 +299,9 @@ class Server:
             return options
         return structs.replace(
             options,
-            cut_keys_max=rng.choice((1, 3, 100)),
-            cut_bytes_max=rng.choice((100, 2_000)),
-            cuts_max=rng.choice((1, 4)),
+            checkpoint_keys_max=rng.choice((1, 3, 100)),
+            checkpoint_bytes_max=rng.choice((100, 2_000)),
+            checkpoints_max=rng.choice((1, 4)),
             release_bytes=rng.choice((500, 2_000, 20_000)),
         )
 
@@ -316,7 +316,7 @@ class Server:
         was_up, self.replica = self.replica is not None, None
         self._world.connections.ended(self._loop, silently=power_loss)
         self._interrupt(self._loop.kill())
-        self._wal = self._driver = self._cuts = self._log_disk = self._receiver = None
+        self._wal = self._driver = self._checkpoints = self._log_disk = self._receiver = None
         self.disk.process_ended()
         self.state.process_ended()
         if power_loss:
@@ -421,9 +421,9 @@ class Server:
         if self.replica is None:
             return
         assert self._observation is not None
-        assert self._cuts is not None
-        if self._cuts.store is not cast(StateStore, self._store):
-            self._installed(cast(SimulatedStore, self._cuts.store))
+        assert self._checkpoints is not None
+        if self._checkpoints.store is not cast(StateStore, self._store):
+            self._installed(cast(SimulatedStore, self._checkpoints.store))
         self._observation = check_step(self._observation, self.replica.node)
         self._world.turned(self)
 

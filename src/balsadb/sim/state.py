@@ -1,6 +1,6 @@
 """The state on a simulated machine's disk: what RocksDB promises of it, and no more (rule C1).
 
-A cut that was written is durable. Of one that was being written when the process ended all
+A checkpoint that was written is durable. Of one that was being written when the process ended all
 is there, or nothing.
 """
 
@@ -18,7 +18,7 @@ from balsadb.raft.types import Index
 from balsadb.sim.disk import Disk
 
 BEHIND = 0.02
-"""Probability that it is so far behind with merging that the next cut has to wait."""
+"""Probability that it is so far behind with merging that the next checkpoint has to wait."""
 FIRST = "1"
 """The name of a machine's first state."""
 
@@ -35,16 +35,16 @@ class SimulatedStore:
 
     @property
     def bookkeeping(self) -> Bookkeeping | None:
-        """The bookkeeping of the newest written cut."""
+        """The bookkeeping of the newest written checkpoint."""
         return decode_bookkeeping(self.base.data) if self.base.data else None
 
     @property
     def is_behind(self) -> bool:
-        """Tell whether the next cut should wait."""
+        """Tell whether the next checkpoint should wait."""
         return self._state.rng.random() < BEHIND
 
     def write(self, batch: MemoryBatch) -> int:
-        """Write a cut, durably; return its bytes. Raises StorageError as the disk does."""
+        """Write a checkpoint, durably; return its bytes. Raises StorageError as the disk does."""
         self._state.write(self.base, batch)
         return sum(len(record or b"") for _, record in batch.changes)
 
@@ -67,7 +67,8 @@ class SimulatedState:
         written: Callable[[Index], None],
         replaced: Callable[[Bookkeeping], None],
     ) -> None:
-        """`written` is told the index of each cut that is durable, `replaced` what a received state holds."""
+        """`written` is told the index of each checkpoint that is durable, `replaced` what a received state
+        holds."""
         self.disk = disk
         self.rng = rng
         self.states = {FIRST: MemoryBase()}
@@ -81,7 +82,7 @@ class SimulatedState:
         self._written = written
         self._replaced = replaced
         self._under_way: tuple[MemoryBase, MemoryBatch] | None = None
-        """A cut that may be on disk, or not."""
+        """A checkpoint that may be on disk, or not."""
 
     @property
     def base(self) -> MemoryBase:
@@ -90,13 +91,13 @@ class SimulatedState:
 
     @property
     def bookkeeping(self) -> Bookkeeping | None:
-        """The bookkeeping of the newest durable cut. Raises DataError as opening the state does."""
+        """The bookkeeping of the newest durable checkpoint. Raises DataError as opening the state does."""
         if self._damaged:
             raise DataError("state", None, "a power loss took what was never synced", "")
         return decode_bookkeeping(self.base.data) if self.base.data else None
 
     def write(self, base: MemoryBase, batch: MemoryBatch) -> None:
-        """Write a cut, durably."""
+        """Write a checkpoint, durably."""
         self.disk.step("write", "state", grows=True)
         self._under_way = base, batch
         self.disk.step("sync", "state")
@@ -133,8 +134,8 @@ class SimulatedState:
         self._damaged = self._damaged or self._current in self.unsynced
 
     def process_ended(self) -> None:
-        """Let the cut that was being written be there, or not."""
-        cut, self._under_way = self._under_way, None
-        if cut is not None and self.rng.random() < 0.5:
-            base, batch = cut
+        """Let the checkpoint that was being written be there, or not."""
+        checkpoint, self._under_way = self._under_way, None
+        if checkpoint is not None and self.rng.random() < 0.5:
+            base, batch = checkpoint
             base.write(batch)

@@ -1,7 +1,7 @@
 """A simulated client of all types, of scripts, expiry, transactions and waiting commands.
 
 It works in databases of its own with whatever command chance brings, and keeps no history. What it does is
-judged by a machine that has applied every entry once, in memory, without cuts, starts or transfers
+judged by a machine that has applied every entry once, in memory, without checkpoints, starts or transfers
 (`WatchedMachine.reference`): each server must have the same state, and give the same answers to its reads.
 So a mistake that all nodes make alike is not found here; the tests beside a real Redis look for those.
 """

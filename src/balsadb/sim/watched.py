@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from balsadb.kv.batch_content import Batch
 from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.cut import Base
+from balsadb.kv.checkpoint import Base
 from balsadb.kv.machine import Outcome, StateMachine
 from balsadb.kv.observed import Publication
 from balsadb.kv.sessions import Sessions
@@ -16,7 +16,7 @@ from balsadb.sim.checkers.witness import AppliedOrder
 
 
 class Reference(StateMachine):
-    """Applies every entry once, in memory, and is never cut, started or replaced."""
+    """Applies every entry once, in memory, and is never checkpointed, started or replaced."""
 
     def __init__(self, members: tuple[NodeId, ...]) -> None:
         super().__init__(members)

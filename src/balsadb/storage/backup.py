@@ -24,7 +24,7 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
-from balsadb.kv.cut import RECORDS_VERSION, RECORDS_VERSION_WITHOUT_TYPES, decode_record
+from balsadb.kv.checkpoint import RECORDS_VERSION, RECORDS_VERSION_WITHOUT_TYPES, decode_record
 from balsadb.kv.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.lua import Kept
 from balsadb.messagepack import Decoder
@@ -64,7 +64,7 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a backup is of."""
 
     state_version: int
-    """Version of the records (`kv.cut`)."""
+    """Version of the records (`kv.checkpoint`)."""
     cluster_id: bytes
     """The cluster that it was taken from; a restore makes a new one (rule M4)."""
     index: Index

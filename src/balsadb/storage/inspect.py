@@ -107,7 +107,7 @@ class StateReport(msgspec.Struct):
     size: int = 0
     """Bytes of all files."""
     bookkeeping: Bookkeeping | None = None
-    """None when no cut was made yet: everything is in the log."""
+    """None when no checkpoint was made yet: everything is in the log."""
     configuration: Configuration | None = None
 
 

@@ -22,12 +22,12 @@ import msgspec
 
 from balsadb.errors import StorageError, UsageError
 from balsadb.kv.bookkeeping import Bookkeeping, encode_bookkeeping, version_of
-from balsadb.kv.cut import decode_record
+from balsadb.kv.checkpoint import decode_record
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.store import deadline_of
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup import BackupReader, Summary, open_backup, verify_backup
-from balsadb.storage.cut_batch import stored_name
+from balsadb.storage.checkpoint_batch import stored_name
 from balsadb.storage.datadir import check_name, draw_store_id
 from balsadb.storage.files import Files
 from balsadb.storage.meta import Meta, encode_meta
@@ -132,20 +132,20 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: Bookkeeping) ->
     try:
         with open_backup(backup) as file:
             reader = BackupReader(file, backup)
-            cut = store.batch()
+            checkpoint = store.batch()
             for pairs in reader.blocks():
                 for stored, record in pairs:
                     name = stored_name(stored)
-                    cut.put(name, record)
+                    checkpoint.put(name, record)
                     deadline_ms = deadline_of(decode_record(record))
                     if deadline_ms:
-                        cut.hint(make_hint(deadline_ms, name), True)
-                if cut.size >= TABLE_BYTES:
-                    store.write(cut)
-                    cut = store.batch()
+                        checkpoint.hint(make_hint(deadline_ms, name), True)
+                if checkpoint.size >= TABLE_BYTES:
+                    store.write(checkpoint)
+                    checkpoint = store.batch()
         if reader.summary != summary:
             raise StorageError(f"{backup}: the backup changed while it was restored")
-        cut.bookkeeping(encode_bookkeeping(bookkeeping))
-        store.write(cut)
+        checkpoint.bookkeeping(encode_bookkeeping(bookkeeping))
+        store.write(checkpoint)
     finally:
         store.close()

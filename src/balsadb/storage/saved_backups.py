@@ -60,7 +60,7 @@ def check(where: str, cluster: str, least_bytes: int) -> Outcome:
     return Outcome(newest_ms=max(map(_made_ms, _names(place, cluster)), default=0))
 
 
-def save(checkpoint: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
+def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
     """Put a backup of a copy of a state somewhere, and remove the oldest ones once it is whole.
 
     Only backups of the same cluster that are called like those of nodes are counted and removed. Raises
@@ -69,7 +69,7 @@ def save(checkpoint: str, where: str, cluster: str, keep: int, node: int = 0) ->
     place = find_place(where)
     place.check(0)
     created_ms = time.time_ns() // 1_000_000
-    store = StateStore(checkpoint, read_only=True)
+    store = StateStore(copy, read_only=True)
     try:
         made = datetime.fromtimestamp(created_ms // 1000, UTC).strftime(_TIME)
         index = 0 if store.bookkeeping is None else store.bookkeeping.index
@@ -112,13 +112,13 @@ def _made_ms(name: str) -> int:
 
 
 def main(words: Sequence[str]) -> None:
-    """`check PLACE CLUSTER BYTES`, or `save CHECKPOINT PLACE CLUSTER KEEP NODE`."""
+    """`check PLACE CLUSTER BYTES`, or `save COPY PLACE CLUSTER KEEP NODE`."""
     os.umask(0o077)
     os.nice(_NICE)
     try:
         match words:
-            case ["save", checkpoint, where, cluster, keep, node]:
-                outcome = save(checkpoint, where, cluster, int(keep), int(node))
+            case ["save", copy, where, cluster, keep, node]:
+                outcome = save(copy, where, cluster, int(keep), int(node))
             case [_, where, cluster, least_bytes]:
                 outcome = check(where, cluster, int(least_bytes))
             case _:

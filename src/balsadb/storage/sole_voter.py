@@ -42,8 +42,8 @@ from balsadb.storage.wal import Wal, WalOptions
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries that are applied at a time."""
-CUT_KEYS: Final = 4_096
-CUT_BYTES: Final = 4 * 1024 * 1024
+CHECKPOINT_KEYS: Final = 4_096
+CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 """Changes that are written to the disk at a time, as by a node (`replica.limits`)."""
 
 
@@ -107,7 +107,7 @@ def _build(
         try:
             if (recovered.last_index, _term_of(recovered)) != (chosen.last_index, chosen.last_term):
                 raise UsageError(f"{chosen.place} has changed since it was looked at; look again")
-            store.checkpoint(path).close()
+            store.copy_to(path).close()
             new = successor(_in_force(held, recovered, meta), meta, cluster_id)
             return new, _advance(path, wal, recovered, meta, new, term)
         finally:
@@ -167,18 +167,18 @@ def _apply_some(machine: StateMachine, store: StateStore, wal: Wal, last: Index)
         raise InvariantError(f"entry {machine.applied_index + 1} is not in the log that was just opened")
     for entry in entries:
         apply_entry(machine, entry)
-        full = machine.changed_keys >= CUT_KEYS or machine.changed_bytes >= CUT_BYTES
+        full = machine.changed_keys >= CHECKPOINT_KEYS or machine.changed_bytes >= CHECKPOINT_BYTES
         if full or machine.store.cleared:
             _bring(machine, store)
 
 
 def _bring(machine: StateMachine, store: StateStore) -> None:
     """Write all changes since the last time."""
-    cut = machine.freeze()
-    while machine.store.count(cut):
+    checkpoint = machine.freeze()
+    while machine.store.count(checkpoint):
         pass
     file = store.batch()
-    for _ in cut.build(file):
+    for _ in checkpoint.build(file):
         pass
     store.write(file)
-    machine.store.written(cut)
+    machine.store.written(checkpoint)

@@ -1,10 +1,10 @@
-"""The state on disk: RocksDB, to which each cut adds a table (`cut_batch`).
+"""The state on disk: RocksDB, to which each checkpoint adds a table (`checkpoint_batch`).
 
     group-0/state/CURRENT     name of the directory in use, and the index at which it was installed (0: it was
                               not); replaced in one step (rule C4)
     group-0/state/<name>/     a RocksDB
 
-RocksDB needs no log of its own: after a crash it holds the newest cut that was written, whole, and the
+RocksDB needs no log of its own: after a crash it holds the newest checkpoint that was written, whole, and the
 entries behind it are applied again from the Raft log (rule C1).
 
 RocksDB works on its own files, not through `Files`; a simulated node has `sim.state` in its place.
@@ -35,10 +35,10 @@ from rocksdict import (
 
 from balsadb.errors import DataError, LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, decode_bookkeeping
-from balsadb.kv.cut import decode_deadline, decode_record
+from balsadb.kv.checkpoint import decode_deadline, decode_record
 from balsadb.kv.store import Record
 from balsadb.raft.types import Index
-from balsadb.storage.cut_batch import (
+from balsadb.storage.checkpoint_batch import (
     BOOKKEEPING,
     HINT,
     HINTS_END,
@@ -47,7 +47,7 @@ from balsadb.storage.cut_batch import (
     RECORDS_END,
     SESSION,
     SESSIONS_END,
-    CutBatch,
+    CheckpointBatch,
     stored_key,
     stored_name,
 )
@@ -61,19 +61,20 @@ POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
 BLOCK_CACHE_BYTES = 32 * 1024 * 1024
 """RocksDB's memory for blocks of its files, by default."""
-NEXT_CUT = "next-cut"
-"""Name of a file that older versions made for each cut, and that one may have left behind."""
+NEXT_CHECKPOINT = "next-cut"
+"""Name of a file that older versions made for each checkpoint, and that one may have left behind."""
 PART_REST_SECONDS = 0.0001
-"""Pause after each part of a cut."""
-CUTS_MERGED = 16
-"""Cuts that are merged into the rest at a time. That may read and write all of the state: with a million
-keys, 8 at a time cost nearly twice as much, and 4 six times. But a look for a key on disk has to ask each."""
-CUTS_UNMERGED_SLOW = 48
-CUTS_UNMERGED_MAX = 64
-"""With this many cuts to merge RocksDB is behind, and the next one waits."""
+"""Pause after each part of a checkpoint."""
+CHECKPOINTS_MERGED = 16
+"""Checkpoints that are merged into the rest at a time. That may read and write all of the state: with a
+million keys, 8 at a time cost nearly twice as much, and 4 six times. But a look for a key on disk has to ask
+each."""
+CHECKPOINTS_UNMERGED_SLOW = 48
+CHECKPOINTS_UNMERGED_MAX = 64
+"""With this many checkpoints to merge RocksDB is behind, and the next one waits."""
 FILE_BYTES = 8 * 1024 * 1024
-"""Length of the files that RocksDB merges cuts into. It syncs each when it is full, and the log's syncs wait
-behind that: with 64 MiB, its own default, some clients waited for 150 ms."""
+"""Length of the files that RocksDB merges checkpoints into. It syncs each when it is full, and the log's
+syncs wait behind that: with 64 MiB, its own default, some clients waited for 150 ms."""
 STATE_FILES_MIN, STATE_FILES_MAX = 256, 4096
 """Files that a state may keep open, where the system allows the process few or many."""
 STATE_FILES_SHARE = 1 / 8
@@ -93,18 +94,18 @@ MERGED_FAIRNESS = 10
 """RocksDB's own value: one in ten requests of the less urgent kind goes first."""
 
 MERGING_NICER = 5
-"""The threads that merge cuts are nicer than the event loop by this much: where all processors are busy they
-get a quarter of one instead of half. With 19 they got next to nothing and fell seconds behind."""
+"""The threads that merge checkpoints are nicer than the event loop by this much: where all processors are
+busy they get a quarter of one instead of half. With 19 they got next to nothing and fell seconds behind."""
 
-CHECKPOINTS_TRIED = 5
+COPIES_TRIED = 5
 """A copy fails when RocksDB merges the tables of a merging before all are linked, which takes it seconds."""
 
 STALL_SECONDS = 0.05
 """Pause before a RocksDB that is behind with its work is asked again."""
 STALLED = "Write stall"
 """What it says then."""
-CUT_BYTES_MAX = 1 << 34
-"""With more in memory RocksDB would begin to write on its own, perhaps only a part of a cut."""
+CHECKPOINT_BYTES_MAX = 1 << 34
+"""With more in memory RocksDB would begin to write on its own, perhaps only a part of a checkpoint."""
 SLICE_BYTES = 4 * 1024 * 1024
 """Values that a slice of keys passes by before it ends, however few keys it has."""
 _THREADS = "/proc/self/task"
@@ -155,16 +156,16 @@ class StateStore:
         how.disable_wal = how.no_slowdown = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
         self._writing = threading.Lock()
         self._whole = True
-        """False while a part of a cut is in RocksDB's memory."""
+        """False while a part of a checkpoint is in RocksDB's memory."""
         if not read_only:
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(f"{path}/{NEXT_CUT}")
+                os.unlink(f"{path}/{NEXT_CHECKPOINT}")
         self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
     @property
     def bookkeeping(self) -> Bookkeeping | None:
-        """The bookkeeping of the newest cut; None when there was none."""
+        """The bookkeeping of the newest checkpoint; None when there was none."""
         data = self._do("read", lambda: self._database.get(BOOKKEEPING))
         return None if data is None else decode_bookkeeping(data)
 
@@ -261,24 +262,24 @@ class StateStore:
         """
         return self._range(RECORD, RECORDS_END)
 
-    # ------------------------------------------------------------------- cuts
+    # ------------------------------------------------------------------- checkpoints
 
-    def batch(self) -> CutBatch:
-        """Begin a cut; it is nothing until it is written."""
-        return CutBatch()
+    def batch(self) -> CheckpointBatch:
+        """Begin a checkpoint; it is nothing until it is written."""
+        return CheckpointBatch()
 
-    def write(self, cut: CutBatch) -> int:
-        """Let a cut happen, as a whole and durably, and return its bytes. In a worker thread.
+    def write(self, checkpoint: CheckpointBatch) -> int:
+        """Let a checkpoint happen, as a whole and durably, and return its bytes. In a worker thread.
 
-        RocksDB has the cut in memory only until all of it goes to the disk as one table. No part of it may
-        get there earlier. So an interrupted process must not close RocksDB, which would write the part that
-        is there. Raises LocalFault, and then nothing more can be written.
+        RocksDB has the checkpoint in memory only until all of it goes to the disk as one table. No part of it
+        may get there earlier. So an interrupted process must not close RocksDB, which would write the part
+        that is there. Raises LocalFault, and then nothing more can be written.
         """
         with self._writing:
             self._whole = False
             _keep_for_ever(self._database)
             try:
-                for part in cut.parts:
+                for part in checkpoint.parts:
                     self._take(part)
                     time.sleep(PART_REST_SECONDS)  # others wait for Python's lock
                 if self._writeback is not None:
@@ -291,10 +292,10 @@ class StateStore:
         _stand_back()
         if self._writeback is not None:
             self._writeback.look()
-        return cut.size
+        return checkpoint.size
 
     def _take(self, part: WriteBatch) -> None:
-        """Put a part of a cut into RocksDB's memory; wait as long as it is behind with merging."""
+        """Put a part of a checkpoint into RocksDB's memory; wait as long as it is behind with merging."""
         while True:
             try:
                 return self._database.write(part, self._write_options)
@@ -310,16 +311,17 @@ class StateStore:
 
     @property
     def is_behind(self) -> bool:
-        """Tell whether RocksDB is so far behind with merging that the next cut should wait."""
+        """Tell whether RocksDB is so far behind with merging that the next checkpoint should wait."""
         found = self.properties(("is-write-stopped", "actual-delayed-write-rate"))
         return any(found.values())
 
-    def checkpoint(self, path: str) -> StateStore:
-        """Make a copy by hard links, with all cuts written so far, at a new directory; return it, to be read.
+    def copy_to(self, path: str) -> StateStore:
+        """Make a copy by hard links, with all checkpoints written so far, at a new directory; return it, to
+        be read.
 
         In a worker thread. Raises LocalFault.
         """
-        for attempt in range(1, CHECKPOINTS_TRIED + 1):
+        for attempt in range(1, COPIES_TRIED + 1):
             try:
                 os.mkdir(path, 0o700)
                 with self._writing:
@@ -331,7 +333,7 @@ class StateStore:
                 copy._remove_others()
                 return copy
             except DataError:
-                if attempt == CHECKPOINTS_TRIED:
+                if attempt == COPIES_TRIED:
                     raise
                 shutil.rmtree(path)
         raise AssertionError("unreachable")
@@ -382,7 +384,8 @@ def _keep_for_ever(database: Rdict, *, no_longer: bool = False) -> None:
 
 
 def _stand_back() -> None:
-    """Let clients come before the merging of cuts. RocksDB begins its threads when it first needs them."""
+    """Let clients come before the merging of checkpoints. RocksDB begins its threads when it first needs
+    them."""
     nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + MERGING_NICER
     with contextlib.suppress(OSError):  # other systems have no such directory, and a thread may have ended
         for thread in os.listdir(_THREADS):
@@ -395,16 +398,16 @@ def _options(block_cache_bytes: int) -> Options:
     options = Options(raw_mode=True)
     options.create_if_missing(True)
     options.set_paranoid_checks(True)
-    options.set_level_zero_file_num_compaction_trigger(CUTS_MERGED)
-    options.set_level_zero_slowdown_writes_trigger(CUTS_UNMERGED_SLOW)
-    options.set_level_zero_stop_writes_trigger(CUTS_UNMERGED_MAX)
-    options.set_write_buffer_size(CUT_BYTES_MAX)
+    options.set_level_zero_file_num_compaction_trigger(CHECKPOINTS_MERGED)
+    options.set_level_zero_slowdown_writes_trigger(CHECKPOINTS_UNMERGED_SLOW)
+    options.set_level_zero_stop_writes_trigger(CHECKPOINTS_UNMERGED_MAX)
+    options.set_write_buffer_size(CHECKPOINT_BYTES_MAX)
     options.set_max_background_jobs(2)
     # Bit by bit: the log's syncs wait behind whatever else is written.
     options.set_writable_file_max_buffer_size(HANDED_BYTES)
     options.set_auto_tuned_ratelimiter(MERGED_BYTES_MAX, MERGED_SLICE_US, MERGED_FAIRNESS)
     options.set_target_file_size_base(FILE_BYTES)
-    # It would take a quarter of the time of merging, and that of the event loop for each cut.
+    # It would take a quarter of the time of merging, and that of the event loop for each checkpoint.
     options.set_compression_type(DBCompressionType.none())
     options.set_level_compaction_dynamic_level_bytes(True)
     options.set_keep_log_file_num(2)

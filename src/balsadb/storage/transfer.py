@@ -1,6 +1,6 @@
 """A state as files: offering a copy of it to a follower, and receiving one in `incoming/`.
 
-    group-0/outgoing/<index>/    a checkpoint by hard links, kept while a follower needs it
+    group-0/outgoing/<index>/    a copy by hard links, kept while a follower needs it
     group-0/incoming/OFFER       what is being received, as it was offered
     group-0/incoming/files/      what has come of it
 
@@ -28,7 +28,7 @@ MARGIN_BYTES = 64 * 1024 * 1024
 
 
 class Outgoing:
-    """A checkpoint that is offered to followers."""
+    """A copy that is offered to followers."""
 
     def __init__(self, path: str, offer: Offer) -> None:
         self.path = path
@@ -36,10 +36,10 @@ class Outgoing:
 
     @classmethod
     def make(cls, store: StateStore, directory: str) -> Outgoing:
-        """Make a checkpoint of all cuts written so far in a fresh directory. Raises LocalFault."""
+        """Make a copy of all checkpoints written so far in a fresh directory. Raises LocalFault."""
         shutil.rmtree(directory, ignore_errors=True)
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
-        copy = store.checkpoint(directory)
+        copy = store.copy_to(directory)
         try:
             bookkeeping = copy.bookkeeping  # never that of the running node (rule C2)
         finally:

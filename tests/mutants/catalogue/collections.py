@@ -4,7 +4,7 @@ from mutants.catalogue.mutant import TYPES, mutant, scripted
 
 COLLECTIONS = (
     scripted(
-        "a page that a cut holds changes under it",
+        "a page that a checkpoint holds changes under it",
         "C1",
         "kv/test_tree.py::test_frozen_pages_never_change",
         ("kv.delta:DeltaStore.own", "value = value.copy()", "pass"),
@@ -18,7 +18,7 @@ COLLECTIONS = (
         first=57,
     ),
     mutant(
-        "databases are not part of a cut",
+        "databases are not part of a checkpoint",
         "C2",
         100,
         ("kv.machine:StateMachine.freeze", "databases.plain() if level else ()", "()"),
@@ -32,7 +32,7 @@ COLLECTIONS = (
         focus=TYPES,
     ),
     mutant(
-        "scripts are not part of a cut",
+        "scripts are not part of a checkpoint",
         "C2",
         100,
         ("kv.machine:StateMachine.freeze", "self._space.scripts.plain()", "()"),
@@ -42,7 +42,7 @@ COLLECTIONS = (
         "what was dropped stays on the disk",
         "C1",
         100,
-        ("kv.cut:Cut.build", "if self.dropped:", "if False:"),
+        ("kv.checkpoint:Checkpoint.build", "if self.dropped:", "if False:"),
         focus=TYPES,
     ),
     mutant(

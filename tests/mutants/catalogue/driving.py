@@ -1,10 +1,10 @@
-"""The drive loop and the writer of cuts: sync, then send, then answer (rules W4, C1, R5)."""
+"""The drive loop and the writer of checkpoints: sync, then send, then answer (rules W4, C1, R5)."""
 
 from mutants.catalogue.mutant import BULK, mutant, scripted
 
 BEHIND = {"small_caches": True, "nodes": 3, "crashes": 60.0, "coups": 60.0}
 """Followers that need entries which are only on disk any more."""
-CUTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
+CHECKPOINTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
 
 DRIVING = (
     scripted(
@@ -33,7 +33,7 @@ DRIVING = (
         "R5",
         40,
         ("server.runtime.driver:Driver._take_turn", "self._prefetch(cold)", "pass"),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
         "keys that a thread has read are not handed over",
@@ -44,7 +44,7 @@ DRIVING = (
             "future.add_done_callback(partial(self._prefetched, prefetch))",
             "pass",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
         first=35,
     ),
     mutant(
@@ -92,15 +92,15 @@ DRIVING = (
         ),
     ),
     mutant(
-        "of several cuts only the newest is written",
+        "of several checkpoints only the newest is written",
         "C1",
         100,
         (
             "server.runtime.driver:Driver._decide",
-            "self.on_cuts(effects.cuts)",
-            "self.on_cuts(effects.cuts[-1:])",
+            "self.on_checkpoints(effects.checkpoints)",
+            "self.on_checkpoints(effects.checkpoints[-1:])",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
         "a node does not notice what it has learned of its members",
@@ -114,7 +114,7 @@ DRIVING = (
         "C4",
         100,
         ("server.runtime.driver:Driver._decide", "self.on_snapshot(follower, least)", "pass"),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     scripted(
         "a failure to make the next file of the log is passed over",
@@ -123,40 +123,44 @@ DRIVING = (
         ("server.runtime.driver:Driver._expect", "done.result()", "pass"),
     ),
     mutant(
-        "the log goes before the cut that covers it is on disk",
+        "the log goes before the checkpoint that covers it is on disk",
         "C1",
         100,
         (
-            "server.runtime.cuts:CutWriter._step_cut",
-            "self._work(self._write, partial(self._written, cut))",
-            "write = self._write; self._written(cut, 0); self._work(write, lambda _: None)",
+            "server.runtime.checkpoints:CheckpointWriter._step_checkpoint",
+            "self._work(self._write, partial(self._written, checkpoint))",
+            "write = self._write; self._written(checkpoint, 0); self._work(write, lambda _: None)",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
-        "the newest cut is written first",
+        "the newest checkpoint is written first",
         "C1",
         100,
-        ("server.runtime.cuts:CutWriter.add", "self._queue += cuts", "self._queue.extendleft(cuts)"),
-        focus=CUTS,
+        (
+            "server.runtime.checkpoints:CheckpointWriter.add",
+            "self._queue += checkpoints",
+            "self._queue.extendleft(checkpoints)",
+        ),
+        focus=CHECKPOINTS,
     ),
     mutant(
-        "a cut is written before its keys are sorted in",
+        "a checkpoint is written before its keys are sorted in",
         "C1",
         40,
         (
-            "server.runtime.cuts:CutWriter._step_cut",
-            "elif next(self._slices, cut) is cut:",
-            "elif next(self._slices, cut) or True:",
+            "server.runtime.checkpoints:CheckpointWriter._step_checkpoint",
+            "elif next(self._slices, checkpoint) is checkpoint:",
+            "elif next(self._slices, checkpoint) or True:",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
-        "a cut that failed is taken for written",
+        "a checkpoint that failed is taken for written",
         "C1, W4",
         100,
         (
-            "server.runtime.cuts:CutWriter._worked",
+            "server.runtime.checkpoints:CheckpointWriter._worked",
             "result = future.result()",
             "result = 0 if future.exception() else future.result()",
         ),
@@ -166,8 +170,8 @@ DRIVING = (
         "keys that were set blindly are counted once more",
         "C1",
         100,
-        ("server.runtime.cuts:CutWriter._counted", "keys, present)", "keys, present + 1)"),
-        focus=CUTS,
+        ("server.runtime.checkpoints:CheckpointWriter._counted", "keys, present)", "keys, present + 1)"),
+        focus=CHECKPOINTS,
     ),
     mutant(
         "WATCH misses an expiry when more is due than an entry removes",

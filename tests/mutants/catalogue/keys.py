@@ -60,8 +60,8 @@ KEYS = (
     scripted(
         "removed keys come back from the disk",
         "S5",
-        "kv/test_delta_slices.py::test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_cut",
-        ("kv.cut:Cut.build", "if self.cleared:", "if False:"),
+        "kv/test_delta_slices.py::test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoint",
+        ("kv.checkpoint:Checkpoint.build", "if self.cleared:", "if False:"),
     ),
     scripted(
         "a scan goes on behind keys that it never returned",

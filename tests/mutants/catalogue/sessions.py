@@ -4,10 +4,14 @@ from mutants.catalogue.mutant import mutant, scripted
 
 SESSIONS = (
     mutant(
-        "sessions are not part of a cut",
+        "sessions are not part of a checkpoint",
         "C1",
         40,
-        ("kv.machine:StateMachine.freeze", "cut.sessions = self.sessions.freeze()", "self.sessions.freeze()"),
+        (
+            "kv.machine:StateMachine.freeze",
+            "checkpoint.sessions = self.sessions.freeze()",
+            "self.sessions.freeze()",
+        ),
         focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
@@ -22,14 +26,14 @@ SESSIONS = (
         focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
-        "a session that a cut holds changes under it",
+        "a session that a checkpoint holds changes under it",
         "C1",
         60,
         ("kv.sessions:Sessions._hear", "session = session.copy()", "pass"),
         focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
-        "a cut does not know when the term began",
+        "a checkpoint does not know when the term began",
         "S6",
         40,
         ("kv.machine:StateMachine.freeze", "term_time_ms=self.sessions.term_ms,", ""),

@@ -1,9 +1,10 @@
-"""The state on disk: cuts, compaction, and states that come from another node (rules C1-C5, P4, R5, W5)."""
+"""The state on disk: checkpoints, compaction, and states that come from another node (rules C1-C5, P4, R5,
+W5)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
-CUTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
-"""Many cuts, and processes that begin with them."""
+CHECKPOINTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
+"""Many checkpoints, and processes that begin with them."""
 ALL_DOWN = {"small_cuts": True, "all_down": 30.0, "nodes": 3}
 """No node is left that remembers more than what is on disk."""
 
@@ -13,31 +14,31 @@ SNAPSHOTS = (
         "C1, scenario 57",
         60,
         (
-            "kv.cut:Cut.build",
+            "kv.checkpoint:Checkpoint.build",
             "encode_bookkeeping(self.bookkeeping)",
             'encode_bookkeeping(__import__("msgspec").structs.replace('
             "self.bookkeeping, index=self.index + 1))",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
         "the applied index on disk is behind the data",
         "C1, scenario 57",
         60,
         (
-            "kv.cut:Cut.build",
+            "kv.checkpoint:Checkpoint.build",
             "encode_bookkeeping(self.bookkeeping)",
             'encode_bookkeeping(__import__("msgspec").structs.replace('
             "self.bookkeeping, index=max(0, self.index - 1)))",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
         "removed keys stay on disk",
         "C1",
         60,
-        ("kv.cut:Cut.build", "batch.remove(key)", "pass"),
-        focus=CUTS,
+        ("kv.checkpoint:Checkpoint.build", "batch.remove(key)", "pass"),
+        focus=CHECKPOINTS,
     ),
     mutant(
         "the origins are left out of the state",
@@ -48,31 +49,31 @@ SNAPSHOTS = (
             "tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items()))",
             "()",
         ),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
         "log time is left out of the state",
         "C2, S6",
         60,
         ("kv.machine:StateMachine.freeze", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
-        focus=CUTS,
+        focus=CHECKPOINTS,
     ),
     mutant(
-        "a cut is made before the own disk has its entries",
+        "a checkpoint is made before the own disk has its entries",
         "C3",
         100,
-        ("replica.cuts:Cuts.freeze", "or machine.applied_index > node.durable_index", ""),
+        ("replica.checkpoints:Checkpoints.freeze", "or machine.applied_index > node.durable_index", ""),
         focus={"small_cuts": True, "power_losses": 60.0, "slow_sync": 0.1},
         first=13,
     ),
     mutant(
-        "the log goes when a cut is made and not when it is written",
+        "the log goes when a checkpoint is made and not when it is written",
         "C1",
         60,
         (
-            "replica.cuts:Cuts.freeze",
+            "replica.checkpoints:Checkpoints.freeze",
             "return machine.freeze()",
-            "cut = machine.freeze(); node.compact(cut.index); return cut",
+            "checkpoint = machine.freeze(); node.compact(checkpoint.index); return checkpoint",
         ),
         focus=ALL_DOWN,
     ),
@@ -81,8 +82,8 @@ SNAPSHOTS = (
         "C1, scenario 58",
         60,
         (
-            "replica.cuts:Cuts.written",
-            "min([cut.index, tail_first - 1, *kept])",
+            "replica.checkpoints:Checkpoints.written",
+            "min([checkpoint.index, tail_first - 1, *kept])",
             "min(self._node.applied_index, self._node.durable_index)",
         ),
         focus=ALL_DOWN,
@@ -115,14 +116,14 @@ SNAPSHOTS = (
         "the log behind a state that is being sent goes",
         "C5",
         "replica/test_snapshots.py::test_what_a_follower_is_being_sent_keeps_the_log_behind_it",
-        ("replica.cuts:Cuts.written", "tail_first - 1, *kept", "tail_first - 1"),
+        ("replica.checkpoints:Checkpoints.written", "tail_first - 1, *kept", "tail_first - 1"),
     ),
     scripted(
         "the log behind a state that is being sent stays for ever",
         "C5",
         "replica/test_snapshots.py::test_a_follower_that_takes_the_state_too_slowly_does_not_keep_the_log_for_ever",
         (
-            "replica.cuts:Cuts.written",
+            "replica.checkpoints:Checkpoints.written",
             "if self._logged_bytes - logged <= max(bound, size)",
             "if True",
         ),
@@ -185,7 +186,7 @@ SNAPSHOTS = (
         ("kv.delta:DeltaStore._forget", "lately = True", "pass"),
     ),
     scripted(
-        "a cut that is being written changes with its keys",
+        "a checkpoint that is being written changes with its keys",
         "C1",
         "kv/test_delta.py",
         ("kv.delta:DeltaStore.write", "former.epoch == self._epoch", "former is not _MISSING"),

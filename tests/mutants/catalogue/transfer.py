@@ -55,13 +55,13 @@ TRANSFER = (
         focus=BROKEN,
     ),
     mutant(
-        "cuts go to the state that was replaced",
+        "checkpoints go to the state that was replaced",
         "C1, C4",
         60,
         (
             f"{RECEIVER}._install",
-            "old, self._cuts.store = self._cuts.store, store",
-            "old = self._cuts.store",
+            "old, self._checkpoints.store = self._checkpoints.store, store",
+            "old = self._checkpoints.store",
         ),
         focus=LATE,
     ),
@@ -71,7 +71,7 @@ TRANSFER = (
         100,
         (f"{RECEIVER}.begin", "if offer.index <= self._driver.replica.machine.applied_index:", "if False:"),
         ("raft.core:Core.wants", "index > self.log.applied_index", "True"),
-        ("replica.executor:Executor.begin_install", "self._machine.store.cuts", "False"),
+        ("replica.executor:Executor.begin_install", "self._machine.store.checkpoints", "False"),
         focus=LATE,
     ),
     scripted(

@@ -23,7 +23,7 @@ USERS = (
         ("server.clients.command_group:CommandGroup.sign", "(position, sign + argv)", "(position, argv)"),
     ),
     mutant(
-        "users are not part of a cut",
+        "users are not part of a checkpoint",
         "C1",
         40,
         ("kv.machine:StateMachine.freeze", "users=self.users.data,", ""),

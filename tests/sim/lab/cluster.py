@@ -301,8 +301,8 @@ class LabCluster(World):
     def check_log_bytes(self) -> None:
         """See that no server's log takes more than three times the maximum.
 
-        The testers allow 8 times. Twice is common, and a server whose cut waits for others takes a little
-        more.
+        The testers allow 8 times. Twice is common, and a server whose checkpoint waits for others takes a
+        little more.
         """
         for node in self.servers:
             files = self.log_files(node)

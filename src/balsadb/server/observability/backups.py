@@ -2,10 +2,10 @@
 the file that the dashboard gives.
 
 Everything that was acknowledged before the question is in the answer. So this is a linearizable read: a read
-index is asked for and waited for, then a cut of what is applied becomes durable, and a copy of the state is
-made by hard links. Its files are sent as they are, in the frames of a transfer between nodes; the other side
-checks them and makes a backup of them. So a node that serves clients neither sorts nor encodes anything, and
-after each piece it rests for as long as the piece took.
+index is asked for and waited for, then a checkpoint of what is applied becomes durable, and a copy of the
+state is made by hard links. Its files are sent as they are, in the frames of a transfer between nodes; the
+other side checks them and makes a backup of them. So a node that serves clients neither sorts nor encodes
+anything, and after each piece it rests for as long as the piece took.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from balsadb.kv.reply import Refusal
 from balsadb.raft.types import Index
 from balsadb.server.clients.inquiry import Inquiry
 from balsadb.server.peers.snapshots import REST_SECONDS_MAX
-from balsadb.server.runtime.cuts import CutWriter
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.storage.saved_backups import Outcome
 from balsadb.storage.transfer import Outgoing
 from balsadb.wire.frame import encode_transfer
 
-CUT_SECONDS_MAX: Final = 60.0
-"""How long a durable cut may take before a backup is refused."""
+CHECKPOINT_SECONDS_MAX: Final = 60.0
+"""How long a durable checkpoint may take before a backup is refused."""
 FILE_PIECE_BYTES: Final = 256 * 1024
 
 
@@ -44,10 +44,10 @@ class Unavailable(Exception):
 class Backups:
     """Gives the state, to one at a time."""
 
-    def __init__(self, driver: Driver, cuts: CutWriter, directory: str) -> None:
+    def __init__(self, driver: Driver, checkpoints: CheckpointWriter, directory: str) -> None:
         """`directory` is where the copy is made."""
         self._driver = driver
-        self._cuts = cuts
+        self._checkpoints = checkpoints
         self._directory = directory
         self._busy = False
 
@@ -97,8 +97,8 @@ class Backups:
         copy: Outgoing | None = None
         try:
             index = await self._barrier()
-            await self._cut(index)
-            copy = await asyncio.to_thread(Outgoing.make, self._cuts.store, self._directory)
+            await self._checkpoint(index)
+            copy = await asyncio.to_thread(Outgoing.make, self._checkpoints.store, self._directory)
             yield copy
         except (LocalFault, OSError) as error:
             raise Unavailable(str(error)) from error
@@ -120,14 +120,14 @@ class Backups:
             raise Unavailable(refusal.text.decode(errors="replace"))
         return replica.machine.applied_index
 
-    async def _cut(self, index: Index) -> None:
+    async def _checkpoint(self, index: Index) -> None:
         """Wait until the state on disk includes `index`."""
         replica = self._driver.replica
         if replica.snapshot_index < index:
             replica.take_snapshot()
             self._driver.wake()
-        deadline = asyncio.get_running_loop().time() + CUT_SECONDS_MAX
-        # Nothing signals the end of a cut.
+        deadline = asyncio.get_running_loop().time() + CHECKPOINT_SECONDS_MAX
+        # Nothing signals the end of a checkpoint.
         while replica.snapshot_index < index:
             if asyncio.get_running_loop().time() > deadline:
                 raise Unavailable("the state could not be written in time")

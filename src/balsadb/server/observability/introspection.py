@@ -25,8 +25,8 @@ from balsadb.server.observability.telemetry import Stages
 from balsadb.server.peers.connections import Peers
 from balsadb.server.peers.reach import Reach
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
-from balsadb.server.runtime.cuts import CutWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.storage.wal import Wal
@@ -55,7 +55,7 @@ class Parts(NamedTuple):
     driver: Driver
     replica: Replica
     wal: Wal
-    cuts: CutWriter
+    checkpoints: CheckpointWriter
     listener: Listener
     peers: Peers
     sender: SnapshotSender
@@ -131,7 +131,7 @@ class Introspection:
     def figures(self) -> dict[str, int | str]:
         """Return what RAFT STATUS shows behind the facts of consensus."""
         parts, history = self.parts, self.history
-        volume = os.statvfs(parts.cuts.store.path)
+        volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
         times = {
             f"{stage}_p{percent}_us": history.recent_us(stage, percent / 100)
@@ -148,7 +148,7 @@ class Introspection:
             "connections": len(parts.listener.clients()),
             "sessions": len(parts.replica.machine.sessions),
             "log_bytes": parts.wal.bytes,
-            "state_bytes": parts.cuts.store.properties([size]).get(size, 0),
+            "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
             "memory_bytes": resident_bytes(),
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
@@ -169,7 +169,7 @@ class Introspection:
         """Return for what memory is used, by the names of MEMORY STATS, which are Redis' own where it has
         one."""
         parts = self.parts
-        properties = parts.cuts.store.properties([*ROCKSDB_MEMORY])
+        properties = parts.checkpoints.store.properties([*ROCKSDB_MEMORY])
         resident, store = resident_bytes(), parts.replica.machine.store
         return {
             "peak.allocated": max(peak_bytes(), resident),

@@ -38,7 +38,7 @@ _BOUNDS: Final = (*(f"{bound:g}" for bound in SECONDS), "+Inf")
 
 ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
     "live-sst-files-size": ("rocksdb_files_bytes", "Bytes of the files that hold the state."),
-    "cur-size-all-mem-tables": ("rocksdb_memtables_bytes", "Memory for cuts that are in no file yet."),
+    "cur-size-all-mem-tables": ("rocksdb_memtables_bytes", "Memory for checkpoints that are in no file yet."),
     "block-cache-usage": ("rocksdb_block_cache_bytes", "Memory for blocks of the files."),
     "estimate-table-readers-mem": ("rocksdb_table_readers_bytes", "Memory for indexes and filters."),
     "estimate-num-keys": ("rocksdb_estimated_keys", "Records in the files and in memory, roughly."),
@@ -48,7 +48,10 @@ ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "num-running-compactions": ("rocksdb_running_compactions", "Compactions under way."),
     "num-running-flushes": ("rocksdb_running_flushes", "Flushes under way."),
-    "is-write-stopped": ("rocksdb_write_stopped", "1 while RocksDB takes no cuts because it is behind."),
+    "is-write-stopped": (
+        "rocksdb_write_stopped",
+        "1 while RocksDB takes no checkpoints because it is behind.",
+    ),
     "background-errors": ("rocksdb_background_errors", "Errors of RocksDB's own threads since the start."),
 }
 """The name and the help of each property of RocksDB that is shown."""
@@ -171,7 +174,7 @@ class NodeCollector(Collector):
         yield from (received, failed, replies)
 
     def _stages(self) -> Iterator[Metric]:
-        stages, cuts = self._introspection.stages, self._introspection.parts.cuts
+        stages, checkpoints = self._introspection.stages, self._introspection.parts.checkpoints
         yield _histogram("turn_duration", "One turn of the drive loop.", stages.turn)
         yield _histogram("wal_sync_duration", "One write to the log with its sync.", stages.sync)
         yield _histogram(
@@ -180,11 +183,11 @@ class NodeCollector(Collector):
             stages.commit,
         )
         yield _histogram("apply_wait", "From there to its turn of being applied.", stages.apply)
-        yield _histogram("cut_duration", "Bringing one cut of the state to RocksDB.", cuts.took)
+        yield _histogram("cut_duration", "Bringing one checkpoint of the state to RocksDB.", checkpoints.took)
 
     def _sizes(self, status: NodeStatus) -> Iterator[Metric]:
         parts = self._introspection.parts
-        listener, replica, cuts = parts.listener, parts.replica, parts.cuts
+        listener, replica, checkpoints = parts.listener, parts.replica, parts.checkpoints
         yield _gauge("keys", "Keys in all databases, roughly.", status.keys)
         by_database = _family("database_keys", "Keys in each database, roughly.", "database")
         for number, keys in enumerate(status.keys_by_database):
@@ -192,10 +195,10 @@ class NodeCollector(Collector):
         yield by_database
         yield _gauge("sessions", "Sessions of Clerks that are open.", len(replica.machine.sessions))
         yield _gauge("log_bytes", "Bytes of the log's entries on disk.", parts.wal.bytes)
-        yield _gauge("newest_cut_bytes", "Bytes of the cut written last.", cuts.newest_bytes)
-        yield _gauge("cuts_waiting", "Cuts that are not in RocksDB yet.", cuts.waiting)
-        yield _counter("cuts", "Cuts of the state written.", cuts.written)
-        yield _counter("cut_bytes", "Bytes of all cuts written.", cuts.written_bytes)
+        yield _gauge("newest_cut_bytes", "Bytes of the checkpoint written last.", checkpoints.newest_bytes)
+        yield _gauge("cuts_waiting", "Checkpoints that are not in RocksDB yet.", checkpoints.waiting)
+        yield _counter("cuts", "Checkpoints of the state written.", checkpoints.written)
+        yield _counter("cut_bytes", "Bytes of all checkpoints written.", checkpoints.written_bytes)
         yield _gauge("client_connections", "Open client connections.", len(listener.clients()))
         yield _counter(
             "client_connections_opened", "Client connections accepted.", listener.connections_received
@@ -213,7 +216,7 @@ class NodeCollector(Collector):
             depth.add_metric([name], number)
         yield depth
         yield _gauge("uptime_seconds", "How long the process runs.", status.uptime_ms / 1000)
-        properties = cuts.store.properties(list(ROCKSDB))
+        properties = checkpoints.store.properties(list(ROCKSDB))
         for name, value in properties.items():
             yield _gauge(ROCKSDB[name][0], ROCKSDB[name][1], value)
 

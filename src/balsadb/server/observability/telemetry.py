@@ -1,6 +1,6 @@
 """What a node measures about itself while it works, cheaply enough to be always on.
 
-Times are taken once per turn, write or cut, and never per command; commands are counted in runs.
+Times are taken once per turn, write or checkpoint, and never per command; commands are counted in runs.
 `introspection.py` reads these objects when it is asked.
 """
 

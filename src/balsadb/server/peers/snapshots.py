@@ -2,7 +2,7 @@
 
 A transfer has a connection of its own, so that heartbeats never wait behind it, and takes only a share of the
 time of disk and network: after each piece the sender rests for as long as the piece took. A connection that
-breaks is tried again and goes on where it was. The copy that is sent is a checkpoint by hard links; it stays
+breaks is tried again and goes on where it was. The copy that is sent is made by hard links; it stays
 until the follower has it, or until it was not asked for in a while.
 """
 
@@ -19,7 +19,7 @@ from balsadb.kv.machine import load_sessions
 from balsadb.kv.sessions import Sessions
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.observability.event_log import event_log
-from balsadb.server.runtime.cuts import CutWriter
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.state import StateDirectory, StateStore
@@ -79,7 +79,7 @@ class SnapshotSender:
     def __init__(
         self,
         driver: Driver,
-        cuts: CutWriter,
+        checkpoints: CheckpointWriter,
         members: Container[NodeId],
         call: Callable[[NodeId], AbstractAsyncContextManager[Line]],
         copy: Callable[[StateStore, Index], Outgoing],
@@ -87,7 +87,7 @@ class SnapshotSender:
     ) -> None:
         """`call` connects to one of the other members, `copy` makes a copy of the state (in a thread)."""
         self._driver = driver
-        self._cuts = cuts
+        self._checkpoints = checkpoints
         self._members = members
         self._call = call
         self._make_copy = copy
@@ -170,9 +170,10 @@ class SnapshotSender:
                 self._copy = None
                 self._let_go(copy)
                 index = replica.snapshot_index
-                # What the copy holds is at least as new as the newest durable cut, where the log begins.
+                # What the copy holds is at least as new as the newest durable checkpoint, where the log
+                # begins.
                 replica.sending(follower, index, 0)
-                copy = self._copy = await asyncio.to_thread(self._make_copy, self._cuts.store, index)
+                copy = self._copy = await asyncio.to_thread(self._make_copy, self._checkpoints.store, index)
             replica.sending(follower, copy.offer.index, copy.offer.length)
             self._copies[follower] = copy
             return copy
@@ -234,13 +235,13 @@ class SnapshotReceiver:
     def __init__(
         self,
         driver: Driver,
-        cuts: CutWriter,
+        checkpoints: CheckpointWriter,
         directory: StateDirectory,
         incoming: Callable[[Offer], Incoming],
     ) -> None:
         """`incoming` begins to take what is offered, or goes on with it (in a thread)."""
         self._driver = driver
-        self._cuts = cuts
+        self._checkpoints = checkpoints
         self._directory = directory
         self._begin_incoming = incoming
         self._incoming: Incoming | None = None
@@ -327,10 +328,10 @@ class SnapshotReceiver:
         return self._incoming
 
     def _install(self, store: StateStore, bookkeeping: Bookkeeping, sessions: Sessions) -> StateStore:
-        old, self._cuts.store = self._cuts.store, store
+        old, self._checkpoints.store = self._checkpoints.store, store
         if not self._driver.replica.install(store, bookkeeping, sessions):
             stop_process("the state was replaced while this node went on by itself; start it again")
-        self._cuts.begin_anew()
+        self._checkpoints.begin_anew()
         self._driver.wake()
         return old
 

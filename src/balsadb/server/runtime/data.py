@@ -35,7 +35,7 @@ class NodeData:
     """The open data directory of one node."""
 
     def __init__(self, config: ServeConfig, stack: contextlib.AsyncExitStack) -> None:
-        """Open it. `stack` closes it, but for the state, which the writer of cuts closes.
+        """Open it. `stack` closes it, but for the state, which the writer of checkpoints closes.
 
         Raises DataError when it can't be trusted, and UsageError when it does not fit the configuration.
         """

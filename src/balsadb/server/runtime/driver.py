@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final, NoReturn, Protocol
 
 from balsadb.errors import BalsaError, EntriesLost, ProtocolError, StorageError
-from balsadb.kv.cut import Cut
+from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.observed import Publication
 from balsadb.kv.store import Record
 from balsadb.raft.messages import Message
@@ -111,8 +111,8 @@ class Driver:
         self.on_wait: Callable[[], None] = _nothing
         """Is called when all is done and the node waits for others: the moment for work that must not delay
         clients."""
-        self.on_cuts: Callable[[Sequence[Cut]], None] = _ignore
-        """Takes cuts to be written to the state."""
+        self.on_checkpoints: Callable[[Sequence[Checkpoint]], None] = _ignore
+        """Takes checkpoints to be written to the state."""
         self.on_snapshot: Callable[[NodeId, Index], None] = _ignore
         """Is told of a follower that needs the state, and from which index on one is of use."""
         self.on_collect: Callable[[], None] = _nothing
@@ -273,8 +273,8 @@ class Driver:
         if applied is not self._applied or known is not self._known or replica.removed != self._removed:
             self._applied, self._known, self._removed = applied, known, replica.removed
             self.on_configuration()
-        if effects.cuts:
-            self.on_cuts(effects.cuts)
+        if effects.checkpoints:
+            self.on_checkpoints(effects.checkpoints)
         for follower, least in effects.snapshots:
             self.on_snapshot(follower, least)
         self._cold = effects.prefetch

@@ -42,8 +42,8 @@ from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.backup_schedule import BackupSchedule, Report, read_report
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
-from balsadb.server.runtime.cuts import CutWriter
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import collect_in_small_steps, leaves_garbage
@@ -117,7 +117,7 @@ class Node:
         self._driver = Driver(self.replica, data.wal, self._clock, loop)
         self._driver.on_configuration = self._configuration_changed
         self._admission.configuration_changed()
-        self._cuts = CutWriter(
+        self._checkpoints = CheckpointWriter(
             self.replica,
             data.wal,
             data.store,
@@ -126,9 +126,9 @@ class Node:
             self._driver.wake,
         )
         stack.push_async_callback(self._close_state)
-        self._driver.on_cuts = self._cuts.add
-        self._driver.on_wait = self._cuts.pause
-        self._driver.on_collect = self._cuts.collect
+        self._driver.on_checkpoints = self._checkpoints.add
+        self._driver.on_wait = self._checkpoints.pause
+        self._driver.on_collect = self._checkpoints.collect
         self._listener = Listener(
             self._driver,
             self,
@@ -142,7 +142,7 @@ class Node:
         self._update_addresses()
         receiver = SnapshotReceiver(
             self._driver,
-            self._cuts,
+            self._checkpoints,
             data.states,
             partial(Incoming, data.files, data.directory.group_path),
         )
@@ -153,7 +153,7 @@ class Node:
         self._calls = Calls(self._admission, self._book.known, self.trust)
         self._sender = SnapshotSender(
             self._driver,
-            self._cuts,
+            self._checkpoints,
             self._book.known,
             self._calls.call,
             lambda store, index: Outgoing.make(store, f"{outgoing}/{index}"),
@@ -169,7 +169,7 @@ class Node:
         await _listening(self._listener.start, config.listen, "--listen")
         stack.callback(self._listener.close)
         stack.push_async_callback(self._drain)
-        backups = Backups(self._driver, self._cuts, f"{data.directory.group_path}/outgoing/backup")
+        backups = Backups(self._driver, self._checkpoints, f"{data.directory.group_path}/outgoing/backup")
         if config.http_listen is not None:
             await self._start_http(stack, config.http_listen, backups)
         if config.backup_dir is not None:
@@ -211,7 +211,7 @@ class Node:
                 self._driver,
                 self.replica,
                 self._data.wal,
-                self._cuts,
+                self._checkpoints,
                 self._listener,
                 self._peers,
                 self._sender,
@@ -284,8 +284,8 @@ class Node:
             event_log.say("removed", "warning", message=sentence)
 
     async def _close_state(self) -> None:
-        await self._cuts.stop()
-        await asyncio.to_thread(self._cuts.store.close)  # it writes out what it has in memory
+        await self._checkpoints.stop()
+        await asyncio.to_thread(self._checkpoints.store.close)  # it writes out what it has in memory
 
     def _schedule_backups(self, stack: contextlib.AsyncExitStack, directory: str, backups: Backups) -> None:
         schedule = BackupSchedule(
@@ -466,7 +466,7 @@ class Node:
         return self.replica.waiting
 
     def take_snapshot(self) -> None:
-        """Make a durable cut soon."""
+        """Make a durable checkpoint soon."""
         self.replica.take_snapshot()
         self._driver.wake()
 

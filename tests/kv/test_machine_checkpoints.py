@@ -20,14 +20,14 @@ LOG = SomeLog(60)
 
 
 def write_all(machine: StateMachine, base: MemoryBase) -> None:
-    """Bring all frozen cuts to the base, in order."""
+    """Bring all frozen checkpoints to the base, in order."""
     store = machine.store
-    while store.cuts:
-        cut = store.cuts[0]
-        while store.count(cut):
+    while store.checkpoints:
+        checkpoint = store.checkpoints[0]
+        while store.count(checkpoint):
             pass
-        write(base, cut)
-        store.written(cut)
+        write(base, checkpoint)
+        store.written(checkpoint)
 
 
 @settings(max_examples=40, deadline=None)
@@ -35,10 +35,12 @@ def write_all(machine: StateMachine, base: MemoryBase) -> None:
     st.lists(st.integers(1, 60), min_size=1, max_size=5, unique=True).map(sorted),
     st.sampled_from([0, 400, 1_000_000]),
 )
-def test_a_machine_that_starts_from_any_cut_goes_on_as_if_it_had_never_stopped(cuts, cache_bytes):
+def test_a_machine_that_starts_from_any_checkpoint_goes_on_as_if_it_had_never_stopped(
+    checkpoints, cache_bytes
+):
     base = MemoryBase()
     machine = StateMachine(MEMBERS, base, None, cache_bytes)
-    for index in cuts:
+    for index in checkpoints:
         LOG.apply(machine, index).freeze()
         write_all(machine, base)
         again = StateMachine((7, 8), base.copy(), decode_bookkeeping(base.data), cache_bytes)
@@ -48,7 +50,7 @@ def test_a_machine_that_starts_from_any_cut_goes_on_as_if_it_had_never_stopped(c
     assert LOG.apply(machine, 60).digest() == LOG.digest(60)
 
 
-def test_the_digest_looks_through_cuts_that_are_not_written():
+def test_the_digest_looks_through_checkpoints_that_are_not_written():
     machine = StateMachine(MEMBERS)
     for index in (5, 11, 30):
         LOG.apply(machine, index).freeze()
@@ -56,16 +58,16 @@ def test_the_digest_looks_through_cuts_that_are_not_written():
     assert machine.digest() == LOG.digest(41)
 
 
-def test_a_cut_holds_all_replicated_state_besides_the_keys_as_of_its_index():
+def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_index():
     """Rule C2: index, term, log time, configuration, origins, digests - not those of a later entry."""
     base = MemoryBase()
     machine = LOG.apply(StateMachine(MEMBERS, base), 35)
-    cut = machine.freeze()
+    checkpoint = machine.freeze()
     before = (machine.applied_term, machine.log_time_ms, machine.members, machine.configuration)
     origins, digests = deepcopy(machine.origins), dict(machine._digests.kept)
     LOG.apply(machine, 60)
     assert (machine.applied_term, machine.members) != (before[0], before[2])
-    assert (cut.bookkeeping.index, cut.bookkeeping.version) == (35, STATE_VERSION_WITHOUT_USERS)
+    assert (checkpoint.bookkeeping.index, checkpoint.bookkeeping.version) == (35, STATE_VERSION_WITHOUT_USERS)
     found = StateMachine(())
     write_all(machine, base)
     found.restore(base, decode_bookkeeping(base.data))
@@ -114,5 +116,5 @@ def test_restore_replaces_everything_there_was():
     SomeLog(20, seed=9).apply(machine, 20)
     machine.restore(base, decode_bookkeeping(base.data))
     assert machine.digest() == LOG.digest(40)
-    assert not machine.store.cuts
+    assert not machine.store.checkpoints
     assert LOG.apply(machine, 60).digest() == LOG.digest(60)

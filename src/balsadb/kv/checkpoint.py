@@ -1,10 +1,10 @@
-"""Cuts: the state machine's changes between two moments of the log, on their way to the disk.
+"""Checkpoints: the state machine's changes between two moments of the log, on their way to the disk.
 
-A cut holds every key that changed since the cut before it, and the bookkeeping as of its own index. It is
-written as one batch, so what is on disk is always the state right after some entry, whole (rule C1): an entry
-is never half there, and is never applied twice.
+A checkpoint holds every key that changed since the checkpoint before it, and the bookkeeping as of its own
+index. It is written as one batch, so what is on disk is always the state right after some entry, whole (rule
+C1): an entry is never half there, and is never applied twice.
 
-A cut is built in slices, so that clients don't wait for the sorting of thousands of keys:
+A checkpoint is built in slices, so that clients don't wait for the sorting of thousands of keys:
 
     count     how many of the keys that were set blindly had been there before
     sort      deal the keys out between some of them, and sort one part after the other
@@ -50,7 +50,7 @@ _NUMBER_MAX: Final = 2**63 - 1
 
 
 def encode_record(record: Record) -> bytes:
-    """Return a record as it stands in a cut: revision, deadline if there is one, value."""
+    """Return a record as it stands in a checkpoint: revision, deadline if there is one, value."""
     value, position = record[0], record[2]
     if isinstance(value, Page):
         value, position = value.encode(), position | _PAGE
@@ -119,7 +119,8 @@ class Batch(Protocol):
 
 
 class Base(Protocol):
-    """What cuts are written to: the keys as of the newest written cut. Raises LocalFault when it fails."""
+    """What checkpoints are written to: the keys as of the newest written checkpoint. Raises LocalFault when
+    it fails."""
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
@@ -150,8 +151,8 @@ class Base(Protocol):
         """Yield all sessions, encoded, by their ids."""
 
 
-class Cut:
-    """Everything that changed since the cut before, frozen."""
+class Checkpoint:
+    """Everything that changed since the checkpoint before, frozen."""
 
     __slots__ = (
         "blind",
@@ -177,7 +178,7 @@ class Cut:
         dropped: list[Range] | None = None,
     ) -> None:
         self.bookkeeping = bookkeeping
-        """As of the cut's index. Its number of keys is certain once `blind` is empty."""
+        """As of the checkpoint's index. Its number of keys is certain once `blind` is empty."""
         self.changes = changes
         """The new record of every changed key; None for one that was removed. Never changed any more."""
         self.blind = blind
@@ -191,13 +192,13 @@ class Cut:
         self.unmarked = unmarked
         """True when `Presence` may not know the keys yet."""
         self.dropped = dropped or []
-        """Names that were dropped (`DeltaStore.drop`): the cut deletes them as ranges."""
+        """Names that were dropped (`DeltaStore.drop`): the checkpoint deletes them as ranges."""
         self.sessions: dict[bytes, Session | None] = {}
         """The sessions that changed; None for one that ended. Never changed any more either."""
 
     @property
     def index(self) -> int:
-        """Applied index of the state that this cut completes."""
+        """Applied index of the state that this checkpoint completes."""
         return self.bookkeeping.index
 
     def build(self, batch: Batch) -> Iterator[None]:

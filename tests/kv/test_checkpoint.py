@@ -1,4 +1,4 @@
-"""A cut on its way to the disk: whole, sorted, in slices, and readable later."""
+"""A checkpoint on its way to the disk: whole, sorted, in slices, and readable later."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.errors import LocalFault
-from balsadb.kv import cut as cut_module
+from balsadb.kv import checkpoint as checkpoint_module
 from balsadb.kv.bookkeeping import STATE_VERSION, decode_bookkeeping, encode_bookkeeping
-from balsadb.kv.cut import SLICE_KEYS, Cut, decode_record, encode_record
+from balsadb.kv.checkpoint import SLICE_KEYS, Checkpoint, decode_record, encode_record
 from kv.delta_model import bookkeeping, cells
 
 NUMBERS = st.integers(0, 2**62)
@@ -34,10 +34,10 @@ class Noted:
         self.steps.append(("bookkeeping", decode_bookkeeping(data)))
 
 
-def built(cut: Cut) -> tuple[list[tuple[object, ...]], list[int]]:
-    """Build a cut; return what came into the batch, and how much of it each slice brought."""
+def built(checkpoint: Checkpoint) -> tuple[list[tuple[object, ...]], list[int]]:
+    """Build a checkpoint; return what came into the batch, and how much of it each slice brought."""
     batch, sizes, before = Noted(), [], 0
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         sizes.append(len(batch.steps) - before)
         before = len(batch.steps)
     return batch.steps, [*sizes, len(batch.steps) - before]
@@ -105,13 +105,13 @@ def test_bytes_that_are_no_bookkeeping_are_refused(data):
         decode_bookkeeping(data)
 
 
-def test_a_cut_is_sorted_and_ends_with_its_bookkeeping(monkeypatch):
+def test_a_checkpoint_is_sorted_and_ends_with_its_bookkeeping(monkeypatch):
     """Rule C1: keys in order, and the applied index in the same batch."""
-    monkeypatch.setattr(cut_module, "SLICE_KEYS", 4)
+    monkeypatch.setattr(checkpoint_module, "SLICE_KEYS", 4)
     keys = [b"%03d" % number for number in range(30)]
     random.Random(1).shuffle(keys)
     changes = {key: None if key.endswith(b"7") else (b"v" + key, 5, 1) for key in keys}
-    steps, sizes = built(Cut(bookkeeping(9, keys=27), cells(changes), set(), 0))
+    steps, sizes = built(Checkpoint(bookkeeping(9, keys=27), cells(changes), set(), 0))
     expected = [
         ("remove", key) if changes[key] is None else ("put", key, changes[key]) for key in sorted(changes)
     ]
@@ -119,8 +119,8 @@ def test_a_cut_is_sorted_and_ends_with_its_bookkeeping(monkeypatch):
     assert max(sizes) <= 5
 
 
-def test_an_empty_cut_still_brings_its_index():
-    steps, _ = built(Cut(bookkeeping(4), {}, set(), 0))
+def test_an_empty_checkpoint_still_brings_its_index():
+    steps, _ = built(Checkpoint(bookkeeping(4), {}, set(), 0))
     assert steps == [("bookkeeping", bookkeeping(4))]
 
 
@@ -128,7 +128,7 @@ def test_no_slice_handles_more_keys_than_its_bound():
     """A slice is too short to be noticed on the event loop."""
     count = 5 * SLICE_KEYS + 17
     changes = {b"%08d" % (number * 7919 % 100_000): (b"", 1, 0) for number in range(count)}
-    steps, sizes = built(Cut(bookkeeping(1), cells(changes), set(), 0))
+    steps, sizes = built(Checkpoint(bookkeeping(1), cells(changes), set(), 0))
     assert len(steps) == len(changes) + 1
     assert len(sizes) >= 2 * 5
     assert max(sizes) <= SLICE_KEYS + 1

@@ -1,7 +1,7 @@
-"""Servers that can be told to make no cuts for a while, to measure the same writes with and without.
+"""Servers that can be told to make no checkpoints for a while, to measure the same writes with and without.
 
-`COMMAND` starts one. SIGUSR1 puts its cuts off: what changes stays in memory, and no log is let go. SIGUSR2
-brings them back; the first one then has all that was put off.
+`COMMAND` starts one. SIGUSR1 puts its checkpoints off: what changes stays in memory, and no log is let go.
+SIGUSR2 brings them back; the first one then has all that was put off.
 """
 
 from __future__ import annotations
@@ -34,25 +34,27 @@ class SwitchedNode(Node):
         await super().__aenter__()
         usual = self.replica.options
         never = sys.maxsize
-        put_off = structs.replace(usual, cut_keys_max=never, cut_bytes_max=never, release_bytes=never)
+        put_off = structs.replace(
+            usual, checkpoint_keys_max=never, checkpoint_bytes_max=never, release_bytes=never
+        )
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGUSR1, self._take, put_off)
         loop.add_signal_handler(signal.SIGUSR2, self._take, usual)
         return self
 
     def _take(self, options: ReplicaOptions) -> None:
-        self.replica._cuts._options = options
+        self.replica._checkpoints._options = options
 
 
-def switch_cuts(cluster: LocalCluster, on: bool) -> None:
-    """Tell all nodes whether to make cuts."""
+def switch_checkpoints(cluster: LocalCluster, on: bool) -> None:
+    """Tell all nodes whether to make checkpoints."""
     for node in cluster.running:
         assert node.pid is not None
         os.kill(node.pid, signal.SIGUSR2 if on else signal.SIGUSR1)
 
 
-def cuts_written(cluster: LocalCluster) -> list[int]:
-    """Return how many cuts each node has written since its start."""
+def checkpoints_written(cluster: LocalCluster) -> list[int]:
+    """Return how many checkpoints each node has written since its start."""
     return [_metric(node, "cuts_total") for node in cluster.running]
 
 

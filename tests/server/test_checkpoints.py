@@ -1,4 +1,4 @@
-"""Cuts on their way to a real RocksDB, beside a running event loop (rule C1)."""
+"""Checkpoints on their way to a real RocksDB, beside a running event loop (rule C1)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.errors import StorageError
-from balsadb.kv import cut as cut_module
+from balsadb.kv import checkpoint as checkpoint_module
 from balsadb.kv import delta, discarded
 from balsadb.kv.machine import StateMachine
-from balsadb.server.runtime import cuts as cuts_module
-from balsadb.server.runtime.cuts import CutWriter
+from balsadb.server.runtime import checkpoints as checkpoints_module
+from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.storage.state import StateStore
 from kv.some_log import MEMBERS, SomeLog
 
@@ -26,12 +26,12 @@ class Stopped(BaseException):
 @pytest.fixture(autouse=True)
 def small_slices(monkeypatch):
     """Many slices for few keys; and a stop that a test can see."""
-    monkeypatch.setattr(cut_module, "SLICE_KEYS", 2)
+    monkeypatch.setattr(checkpoint_module, "SLICE_KEYS", 2)
 
     def stop(sentence):
         raise Stopped(sentence)
 
-    monkeypatch.setattr(cuts_module, "stop_process", stop)
+    monkeypatch.setattr(checkpoints_module, "stop_process", stop)
 
 
 class FakeWal:
@@ -51,7 +51,7 @@ class FakeWal:
 
 
 class Writing:
-    """A cut writer with a machine that makes cuts for it."""
+    """A checkpoint writer with a machine that makes checkpoints for it."""
 
     def __init__(self, path) -> None:
         self.path = str(path)
@@ -61,25 +61,28 @@ class Writing:
         self.wakes = 0
         self.wal = FakeWal()
         replica = SimpleNamespace(
-            machine=self.machine, cut_written=self._told, cut_near=False, waits_for_cuts=False
+            machine=self.machine,
+            checkpoint_written=self._told,
+            checkpoint_near=False,
+            waits_for_checkpoints=False,
         )
         loop = asyncio.get_running_loop()
         self.faults: list[BaseException] = []
         loop.set_exception_handler(lambda _, context: self.faults.append(context["exception"]))
-        self.writer = CutWriter(replica, self.wal, self.store, 77, loop, self._wake)
+        self.writer = CheckpointWriter(replica, self.wal, self.store, 77, loop, self._wake)
 
-    def _told(self, cut, tail_first):
-        self.machine.store.written(cut)
-        self.told.append((cut.index, tail_first))
+    def _told(self, checkpoint, tail_first):
+        self.machine.store.written(checkpoint)
+        self.told.append((checkpoint.index, tail_first))
 
     def _wake(self):
         self.wakes += 1
 
-    def cut(self, index: int):
+    def checkpoint(self, index: int):
         return LOG.apply(self.machine, index).freeze()
 
     async def until(self, count: int) -> None:
-        """Wait for so many cuts to be written."""
+        """Wait for so many checkpoints to be written."""
         async with asyncio.timeout(20):
             while len(self.told) < count and not self.faults:  # noqa: ASYNC110
                 await asyncio.sleep(0.001)
@@ -100,10 +103,10 @@ def writing(tmp_path, act) -> None:
     asyncio.run(run())
 
 
-def test_cuts_are_written_one_after_another_in_order(tmp_path):
+def test_checkpoints_are_written_one_after_another_in_order(tmp_path):
     async def act(made):
-        made.writer.add([made.cut(10), made.cut(25)])
-        made.writer.add([made.cut(40)])
+        made.writer.add([made.checkpoint(10), made.checkpoint(25)])
+        made.writer.add([made.checkpoint(40)])
         await made.until(3)
         assert made.told == [(10, 77), (25, 77), (40, 77)]
         assert (made.writer.written, made.wakes) == (3, 3)
@@ -113,9 +116,9 @@ def test_cuts_are_written_one_after_another_in_order(tmp_path):
     writing(tmp_path, act)
 
 
-def test_the_machine_goes_on_while_a_cut_is_written(tmp_path):
+def test_the_machine_goes_on_while_a_checkpoint_is_written(tmp_path):
     async def act(made):
-        made.writer.add([made.cut(20)])
+        made.writer.add([made.checkpoint(20)])
         for index in range(21, 40):
             LOG.apply(made.machine, index)
             await asyncio.sleep(0)
@@ -131,7 +134,7 @@ def test_the_loop_goes_round_between_two_slices(tmp_path):
 
     async def act(made):
         rounds = 0
-        made.writer.add([made.cut(50)])
+        made.writer.add([made.checkpoint(50)])
         while not made.told:
             await asyncio.sleep(0)
             rounds += 1
@@ -140,14 +143,16 @@ def test_the_loop_goes_round_between_two_slices(tmp_path):
     writing(tmp_path, act)
 
 
-@pytest.mark.parametrize("hurry", ["nobody waits", "another cut waits", "entries wait"])
-def test_a_cut_takes_its_time_unless_somebody_waits_for_it(tmp_path, monkeypatch, hurry):
+@pytest.mark.parametrize("hurry", ["nobody waits", "another checkpoint waits", "entries wait"])
+def test_a_checkpoint_takes_its_time_unless_somebody_waits_for_it(tmp_path, monkeypatch, hurry):
     """All nodes make theirs at the same entry, so clients would notice."""
-    monkeypatch.setattr(cuts_module, "PATIENCE_SECONDS", 1e9)
+    monkeypatch.setattr(checkpoints_module, "PATIENCE_SECONDS", 1e9)
 
     async def act(made):
-        made.writer._replica.waits_for_cuts = hurry == "entries wait"
-        made.writer.add([made.cut(index) for index in ((10, 20) if hurry == "another cut waits" else (10,))])
+        made.writer._replica.waits_for_checkpoints = hurry == "entries wait"
+        made.writer.add(
+            [made.checkpoint(index) for index in ((10, 20) if hurry == "another checkpoint waits" else (10,))]
+        )
         if hurry == "nobody waits":
             for _ in range(1_000):
                 await asyncio.sleep(0)
@@ -160,15 +165,15 @@ def test_a_cut_takes_its_time_unless_somebody_waits_for_it(tmp_path, monkeypatch
 
 def test_a_slice_is_done_when_others_are_waited_for_but_not_at_every_such_moment(tmp_path, monkeypatch):
     """At any other moment it would delay what has just arrived."""
-    monkeypatch.setattr(cuts_module, "PATIENCE_SECONDS", 1e9)
+    monkeypatch.setattr(checkpoints_module, "PATIENCE_SECONDS", 1e9)
 
     async def act(made):
-        monkeypatch.setattr(cuts_module, "REST_SECONDS", 1e9)
-        made.writer.add([made.cut(10)])
+        monkeypatch.setattr(checkpoints_module, "REST_SECONDS", 1e9)
+        made.writer.add([made.checkpoint(10)])
         made.writer.pause()
         assert made.writer._write is None
         made.writer._next_from = 0.0  # the rest is over
-        monkeypatch.setattr(cuts_module, "REST_SECONDS", 0.0)
+        monkeypatch.setattr(checkpoints_module, "REST_SECONDS", 0.0)
         while not made.told:
             made.writer.pause()
             await asyncio.sleep(0)
@@ -176,13 +181,13 @@ def test_a_slice_is_done_when_others_are_waited_for_but_not_at_every_such_moment
     writing(tmp_path, act)
 
 
-def test_a_cut_waits_while_rocksdb_is_behind_and_a_stop_does_not(tmp_path, monkeypatch):
+def test_a_checkpoint_waits_while_rocksdb_is_behind_and_a_stop_does_not(tmp_path, monkeypatch):
     """Rule C1: the queue pushes back."""
-    monkeypatch.setattr(cuts_module, "STALL_SECONDS", 0)
+    monkeypatch.setattr(checkpoints_module, "STALL_SECONDS", 0)
 
     async def act(made):
         monkeypatch.setattr(StateStore, "is_behind", True)
-        made.writer.add([made.cut(10)])
+        made.writer.add([made.checkpoint(10)])
         while made.writer._write is None:  # noqa: ASYNC110
             await asyncio.sleep(0)
         for _ in range(500):
@@ -194,15 +199,18 @@ def test_a_cut_waits_while_rocksdb_is_behind_and_a_stop_does_not(tmp_path, monke
     writing(tmp_path, act)
 
 
-def test_a_cut_is_told_of_only_when_it_is_written(tmp_path):
+def test_a_checkpoint_is_told_of_only_when_it_is_written(tmp_path):
     """Rule C1: the log before it goes then."""
 
     async def act(made):
         order = []
-        write, told = made.store.write, made.writer._replica.cut_written
+        write, told = made.store.write, made.writer._replica.checkpoint_written
         made.store.write = lambda batch: (write(batch), order.append("written"))[0]
-        made.writer._replica.cut_written = lambda cut, first: (order.append("told"), told(cut, first))
-        made.writer.add([made.cut(10)])
+        made.writer._replica.checkpoint_written = lambda checkpoint, first: (
+            order.append("told"),
+            told(checkpoint, first),
+        )
+        made.writer.add([made.checkpoint(10)])
         await made.until(1)
         assert order == ["written", "told"]
 
@@ -217,7 +225,7 @@ def test_a_failure_stops_the_process_and_nothing_is_told(tmp_path):
             raise StorageError("the disk is gone")
 
         made.store.write = fail
-        made.writer.add([made.cut(10)])
+        made.writer.add([made.checkpoint(10)])
         await made.until(1)
         assert made.told == []
         assert [repr(fault) for fault in made.faults] == [repr(Stopped("the disk is gone"))]
@@ -234,7 +242,7 @@ def test_stopping_finishes_the_write_under_way_and_begins_no_other(tmp_path):
             return usual(file)
 
         made.store.write = write
-        made.writer.add([made.cut(10), made.cut(20)])
+        made.writer.add([made.checkpoint(10), made.checkpoint(20)])
         while not begun:  # noqa: ASYNC110
             await asyncio.sleep(0)
         await made.writer.stop()
@@ -246,13 +254,13 @@ def test_stopping_finishes_the_write_under_way_and_begins_no_other(tmp_path):
     writing(tmp_path, act)
 
 
-def test_no_cut_waits_until_what_was_flushed_has_left_memory(tmp_path, monkeypatch):
+def test_no_checkpoint_waits_until_what_was_flushed_has_left_memory(tmp_path, monkeypatch):
     """After a FLUSHALL of three million keys no client got an answer for seconds."""
     monkeypatch.setattr(delta, "SLICE_KEYS", 2)
     monkeypatch.setattr(discarded, "WHOLE_KEYS", 2)
     spared: list[int] = []
-    monkeypatch.setattr(cuts_module, "leaves_garbage", lambda loop: False)
-    monkeypatch.setattr(cuts_module, "spare_what_lives", lambda: spared.append(1))
+    monkeypatch.setattr(checkpoints_module, "leaves_garbage", lambda loop: False)
+    monkeypatch.setattr(checkpoints_module, "spare_what_lives", lambda: spared.append(1))
 
     async def act(made):
         store = made.machine.store

@@ -1,4 +1,5 @@
-"""A cut on its way into RocksDB: batches that are small, because each holds Python's lock while it is taken.
+"""A checkpoint on its way into RocksDB: batches that are small, because each holds Python's lock while it is
+taken.
 
 The event loop puts them together in slices, and a worker thread makes them count, all of them or none
 (`StateStore.write`, rule C1).
@@ -48,8 +49,8 @@ def stored_name(key: bytes) -> bytes:
     return NAMED + key[1:] if key.startswith(NAMED_RECORD) else quoted(key[1:])
 
 
-class CutBatch:
-    """The content of one cut."""
+class CheckpointBatch:
+    """The content of one checkpoint."""
 
     __slots__ = ("_into", "_left", "parts", "size")
 
@@ -112,6 +113,6 @@ class CutBatch:
         self._count(0)
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Take ranges of names away, whatever else the cut says of them. Comes last."""
+        """Take ranges of names away, whatever else the checkpoint says of them. Comes last."""
         for first, end in ranges:
             self._into.delete_range(stored_key(first), stored_key(end))

@@ -1,4 +1,4 @@
-"""Cuts on their way to the disk: what needs the disk is done beside the event loop."""
+"""Checkpoints on their way to the disk: what needs the disk is done beside the event loop."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import time
 from types import SimpleNamespace
 
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
-from balsadb.kv.cut import SLICE_KEYS
+from balsadb.kv.checkpoint import SLICE_KEYS
 from balsadb.kv.delta import DeltaStore
-from balsadb.server.runtime.cuts import CutWriter
-from balsadb.storage.cut_batch import CutBatch
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.storage.checkpoint_batch import CheckpointBatch
 from balsadb.storage.state import StateStore
 
 KEYS = 3 * SLICE_KEYS
@@ -30,13 +30,13 @@ class Watched(StateStore):
         self.counting.add(threading.current_thread())
         return super().count_present(keys)
 
-    def write(self, cut: CutBatch) -> int:
+    def write(self, checkpoint: CheckpointBatch) -> int:
         self.writing.add(threading.current_thread())
-        return super().write(cut)
+        return super().write(checkpoint)
 
 
 class Bench:
-    """A cut writer whose replica is a store alone."""
+    """A checkpoint writer whose replica is a store alone."""
 
     def __init__(self, state: Watched) -> None:
         self.state = state
@@ -44,22 +44,25 @@ class Bench:
         self.done: list[int] = []
         machine = SimpleNamespace(store=self.store)
         replica = SimpleNamespace(
-            machine=machine, cut_written=self._cut_written, cut_near=False, waits_for_cuts=False
+            machine=machine,
+            checkpoint_written=self._checkpoint_written,
+            checkpoint_near=False,
+            waits_for_checkpoints=False,
         )
         wal = SimpleNamespace(first_within=lambda _: 1, collect_due=False)
         loop = asyncio.get_running_loop()
-        self.writer = CutWriter(replica, wal, state, 0, loop, lambda: None)
+        self.writer = CheckpointWriter(replica, wal, state, 0, loop, lambda: None)
 
-    def _cut_written(self, cut, tail_first):
-        self.store.written(cut)
-        self.done.append(cut.index)
+    def _checkpoint_written(self, checkpoint, tail_first):
+        self.store.written(checkpoint)
+        self.done.append(checkpoint.index)
 
-    def cut(self, index: int) -> None:
-        """Set all keys and hand the cut to the writer."""
+    def checkpoint(self, index: int) -> None:
+        """Set all keys and hand the checkpoint to the writer."""
         for number in range(KEYS):
             self.store.put(b"key:%d" % number, (b"v", index, 0))
-        cut = self.store.freeze(Bookkeeping(STATE_VERSION, index, 1, 0, (1,), b"", (), ()))
-        self.writer.add([cut])
+        checkpoint = self.store.freeze(Bookkeeping(STATE_VERSION, index, 1, 0, (1,), b"", (), ()))
+        self.writer.add([checkpoint])
 
     async def until(self, condition) -> None:
         deadline = time.monotonic() + SECONDS_MAX
@@ -88,10 +91,10 @@ def test_the_disk_is_waited_for_in_worker_threads_alone(tmp_path):
     """To look keys up, and to write."""
 
     async def use(bench):
-        bench.cut(1)
+        bench.checkpoint(1)
         await bench.until(lambda: bench.done == [1])
         await bench.until(lambda: not bench.store.is_resident(b"key:0"))
-        bench.cut(2)
+        bench.checkpoint(2)
         await bench.until(lambda: bench.done == [1, 2])
         assert len(bench.store) == KEYS
         assert bench.state.bookkeeping.keys == KEYS
@@ -102,9 +105,9 @@ def test_the_disk_is_waited_for_in_worker_threads_alone(tmp_path):
     assert threading.main_thread() not in state.counting | state.writing
 
 
-def test_what_a_written_cut_leaves_in_memory_is_forgotten_also_when_no_cut_follows(tmp_path):
+def test_what_a_written_checkpoint_leaves_in_memory_is_forgotten_also_when_no_checkpoint_follows(tmp_path):
     async def use(bench):
-        bench.cut(1)
+        bench.checkpoint(1)
         await bench.until(lambda: bench.done == [1])
         await bench.until(lambda: not any(bench.store.is_resident(b"key:%d" % n) for n in range(KEYS)))
 
@@ -113,10 +116,10 @@ def test_what_a_written_cut_leaves_in_memory_is_forgotten_also_when_no_cut_follo
 
 def test_a_stopped_writer_writes_nothing_more(tmp_path):
     async def use(bench):
-        bench.cut(1)
+        bench.checkpoint(1)
         await bench.writer.stop()
         written = len(bench.state.writing)
-        bench.cut(2)
+        bench.checkpoint(2)
         # Everything that is on its way to the loop runs before a timer that is set now.
         await asyncio.sleep(0.01)
         assert len(bench.state.writing) == written

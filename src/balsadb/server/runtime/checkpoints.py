@@ -1,4 +1,4 @@
-"""Writing cuts: built on the event loop in slices, made durable by a worker thread (rule C1).
+"""Writing checkpoints: built on the event loop in slices, made durable by a worker thread (rule C1).
 
 A slice takes well below a millisecond. It is done right after a turn, when the node waits for the disk and
 for other nodes anyway, so it delays no client. The thread waits for the disk, mostly without Python's lock.
@@ -14,7 +14,7 @@ from time import perf_counter
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
-from balsadb.kv.cut import Batch, Cut
+from balsadb.kv.checkpoint import Batch, Checkpoint
 from balsadb.kv.delta import DeltaStore
 from balsadb.replica.replica import Replica
 from balsadb.server.observability.event_log import event_log
@@ -25,15 +25,15 @@ from balsadb.server.runtime.memory import leaves_garbage, spare_what_lives
 from balsadb.storage.state import STALL_SECONDS, StateStore
 
 REST_SECONDS: Final = 0.0015
-"""Least time between two slices; half of it when the next cut is near. All nodes make theirs after nearly the
-same entry, and without rests the p99 of clients is twice as high."""
+"""Least time between two slices; half of it when the next checkpoint is near. All nodes make theirs after
+nearly the same entry, and without rests the p99 of clients is twice as high."""
 PATIENCE_SECONDS: Final = 0.004
-"""A slice waits this long for the end of a turn; half of it when the next cut is near. At any other moment it
-delays what has just arrived, which makes the p99 of clients a third higher."""
+"""A slice waits this long for the end of a turn; half of it when the next checkpoint is near. At any other
+moment it delays what has just arrived, which makes the p99 of clients a third higher."""
 
 
-class CutWriter:
-    """Brings the cuts of a replica to the disk, one after another."""
+class CheckpointWriter:
+    """Brings the checkpoints of a replica to the disk, one after another."""
 
     def __init__(
         self,
@@ -47,24 +47,24 @@ class CutWriter:
     ) -> None:
         """`tail_bytes` of the log are kept for followers that are a little behind; `seconds` is a clock."""
         self.store = store
-        """Replaced when a state of another node is installed; no cut is under way then."""
+        """Replaced when a state of another node is installed; no checkpoint is under way then."""
         self.written = 0
-        """Cuts written so far."""
+        """Checkpoints written so far."""
         self.written_bytes = 0
         """Bytes of their files."""
         self.newest_bytes = 0
         """The same for the newest one."""
         self.took = Histogram()
         """How long each took, from its first slice until it was on disk."""
-        self._cut_began = 0.0
-        """When the oldest cut that waits was first looked at; 0 for not yet."""
+        self._checkpoint_began = 0.0
+        """When the oldest checkpoint that waits was first looked at; 0 for not yet."""
         self._replica = replica
         self._wal = wal
         self._tail_bytes = tail_bytes
         self._loop = loop
         self._wake = wake
         self._seconds = seconds
-        self._queue: deque[Cut] = deque()
+        self._queue: deque[Checkpoint] = deque()
         self._write: Callable[[], int] | None = None
         """Writes the batch that `_slices` fill."""
         self._slices: Iterator[None] | None = None
@@ -74,13 +74,13 @@ class CutWriter:
         self._next_from = 0.0
         """From when on it may be made earlier."""
         self._working: asyncio.Future[int] | None = None
-        """What a worker thread does for the oldest cut."""
+        """What a worker thread does for the oldest checkpoint."""
         self._collecting = False
 
-    def add(self, cuts: Sequence[Cut]) -> None:
-        """Take new cuts."""
-        self._queue += cuts
-        if any(cut.cleared for cut in cuts):
+    def add(self, checkpoints: Sequence[Checkpoint]) -> None:
+        """Take new checkpoints."""
+        self._queue += checkpoints
+        if any(checkpoint.cleared for checkpoint in checkpoints):
             self.begin_anew()
         self._go_on()
 
@@ -96,11 +96,11 @@ class CutWriter:
 
     @property
     def waiting(self) -> int:
-        """Cuts that are not written yet."""
+        """Checkpoints that are not written yet."""
         return len(self._queue)
 
     async def stop(self) -> None:
-        """Make no further cut; one that is being written is finished."""
+        """Make no further checkpoint; one that is being written is finished."""
         self._stopped = True
         if self._working is not None:
             await asyncio.wait([self._working])
@@ -114,16 +114,17 @@ class CutWriter:
     def _go_on(self) -> None:
         if self._next is not None or self._working is not None:
             return
-        if len(self._queue) > 1 or self._replica.waits_for_cuts:
+        if len(self._queue) > 1 or self._replica.waits_for_checkpoints:
             self._next_from = 0.0
             self._next = self._loop.call_soon(self._step)
         else:
-            share = 0.5 if self._replica.cut_near else 1.0
+            share = 0.5 if self._replica.checkpoint_near else 1.0
             self._next_from = self._seconds() + share * REST_SECONDS
             self._next = self._loop.call_later(share * PATIENCE_SECONDS, self._step)
 
     def _step(self) -> None:
-        """Do one slice: of what the cut before has left to be forgotten, or else of the oldest cut."""
+        """Do one slice: of what the checkpoint before has left to be forgotten, or else of the oldest
+        checkpoint."""
         self._next = None
         if self._stopped:
             return
@@ -131,7 +132,7 @@ class CutWriter:
         try:
             more = store.trim()
             if self._queue and (not more or store.discarded.leaving):
-                self._step_cut(store, self._queue[0])
+                self._step_checkpoint(store, self._queue[0])
             elif not more:
                 return
         except BalsaError as error:
@@ -140,22 +141,22 @@ class CutWriter:
             stop_process(f"the state can't be written: {error}")
         self._go_on()
 
-    def _step_cut(self, store: DeltaStore, cut: Cut) -> None:
-        self._cut_began = self._cut_began or self._loop.time()
+    def _step_checkpoint(self, store: DeltaStore, checkpoint: Checkpoint) -> None:
+        self._checkpoint_began = self._checkpoint_began or self._loop.time()
         if self._slices is None:
-            if keys := store.uncounted(cut):
-                self._work(partial(self.store.count_present, keys), partial(self._counted, cut, keys))
+            if keys := store.uncounted(checkpoint):
+                self._work(partial(self.store.count_present, keys), partial(self._counted, checkpoint, keys))
             else:
                 state: Any = self.store  # the simulator has one with batches of its own
                 batch: Batch = state.batch()
-                self._slices, self._write = cut.build(batch), partial(state.write, batch)
-        elif next(self._slices, cut) is cut:
+                self._slices, self._write = checkpoint.build(batch), partial(state.write, batch)
+        elif next(self._slices, checkpoint) is checkpoint:
             assert self._write is not None
             if self.store.is_behind:
                 self._next_from = self._seconds() + STALL_SECONDS
                 self._next = self._loop.call_later(STALL_SECONDS, self._step)
             else:
-                self._work(self._write, partial(self._written, cut))
+                self._work(self._write, partial(self._written, checkpoint))
 
     def _work(self, work: Callable[[], int], done: Callable[[int], None]) -> None:
         """Have something done by a worker thread, and go on with what it returned."""
@@ -171,20 +172,22 @@ class CutWriter:
         except Exception as error:
             stop_process(str(error))  # rule W4: nothing is acknowledged after it
 
-    def _counted(self, cut: Cut, keys: Sequence[bytes], present: int) -> None:
-        self._replica.machine.store.counted(cut, keys, present)
+    def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
+        self._replica.machine.store.counted(checkpoint, keys, present)
         self._go_on()
 
-    def _written(self, cut: Cut, written: int) -> None:
+    def _written(self, checkpoint: Checkpoint, written: int) -> None:
         self._write = self._slices = None
         self._queue.popleft()
         self.written += 1
-        event_log.say("snapshot", index=cut.bookkeeping.index, term=cut.bookkeeping.term, bytes=written)
+        event_log.say(
+            "snapshot", index=checkpoint.bookkeeping.index, term=checkpoint.bookkeeping.term, bytes=written
+        )
         self.newest_bytes = written
         self.written_bytes += written
-        self.took.add(self._loop.time() - self._cut_began)
-        self._cut_began = 0.0
-        self._replica.cut_written(cut, self._wal.first_within(self._tail_bytes))
+        self.took.add(self._loop.time() - self._checkpoint_began)
+        self._checkpoint_began = 0.0
+        self._replica.checkpoint_written(checkpoint, self._wal.first_within(self._tail_bytes))
         self._go_on()
         self._wake()
 
