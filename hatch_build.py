@@ -61,6 +61,7 @@ HOT = (
     "server/runtime/checkpoints.py",
     "server/runtime/disk.py",
     "server/runtime/driver.py",
+    "server/runtime/prefetch.py",
     "server/clients/guards.py",
     "server/observability/introspection.py",
     "server/clients/command_group.py",

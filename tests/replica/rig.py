@@ -14,6 +14,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.server.runtime.prefetch import read_rest
 from kv.delta_model import write as write_checkpoint
 
 WALL_MS = 1_700_000_000_000
@@ -92,7 +93,7 @@ class Rig:
     def read(self) -> list[bytes]:
         """Read what is wanted first from the disk; returns the keys."""
         prefetch = self.prefetches.pop(0)
-        self.replica.prefetched(prefetch, prefetch.read())
+        self.replica.prefetched(prefetch, read_rest(prefetch, []))
         return prefetch.keys
 
     def persist(self) -> None:

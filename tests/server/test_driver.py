@@ -11,12 +11,13 @@ import pytest
 from balsadb.errors import InvariantError, ProtocolError, StorageError
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
-from balsadb.replica.prefetch import SHORT_KEYS_MAX, Prefetch
+from balsadb.replica.prefetch import Prefetch
 from balsadb.server.peers import admission
 from balsadb.server.peers.admission import Admission
 from balsadb.server.runtime import driver
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
+from balsadb.server.runtime.prefetch import SHORT_KEYS_MAX
 from balsadb.storage.meta import Meta
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello
 

@@ -1,6 +1,7 @@
 """Keys that are not in memory are read from the disk before what needs them runs (rule R5).
 
-So neither an entry nor a read makes the event loop wait for the disk.
+So neither an entry nor a read makes the event loop wait for the disk. This module says what is to be read;
+`server/runtime/prefetch.py` reads it.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.checkpoint import Base
-from balsadb.kv.deadlines import REFILL_HINTS
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.store import Record
 from balsadb.raft.entry import payload_of
@@ -22,16 +22,12 @@ from balsadb.replica.request import Request
 ROUNDS_MAX: Final = 10
 """Rounds in which keys are read before the command that needs them runs: one for each level of a collection's
 tree. Keys that are missing then are read when they are needed."""
-SHORT_KEYS_MAX: Final = 64
-"""Keys that are read in a millisecond when the system has their files in memory."""
-SOME_KEYS: Final = 8
-"""Keys that are read between two looks at the clock."""
 
 
 class Prefetch:
     """Keys that are needed in memory before something can run (rule R5)."""
 
-    __slots__ = ("base", "forgotten", "hints", "keys", "records", "slices")
+    __slots__ = ("base", "forgotten", "hints", "keys", "slices")
 
     def __init__(
         self,
@@ -50,32 +46,6 @@ class Prefetch:
         """From where on hints are needed; None for none."""
         self.slices = slices
         """From where on how many keys are looked at one after the other."""
-        self.records: list[Record | None] = []
-        """Those of the first keys, as far as they are read."""
-
-    @property
-    def is_short(self) -> bool:
-        """Tell whether it is so little that only a wait for the disk can take long."""
-        return len(self.keys) <= SHORT_KEYS_MAX and self.hints is None and not self.slices
-
-    def read(self) -> list[Record | None]:
-        """Return the records of the keys; what else is needed is only brought closer.
-
-        Hints and slices are read again where they are used, since there what was not written yet has to be
-        merged in. The second time they are in RocksDB's memory.
-        """
-        if self.hints is not None:
-            self.base.hints(self.hints, REFILL_HINTS)
-        for start, count in self.slices:
-            self.base.slice(start, count)
-        self.records += self.base.get_many(self.keys[len(self.records) :])
-        return self.records
-
-    def read_some(self) -> bool:
-        """Read a few of the keys that are left; tell whether that was all."""
-        done = len(self.records)
-        self.records += self.base.get_many(self.keys[done : done + SOME_KEYS])
-        return len(self.records) == len(self.keys)
 
 
 class Prefetcher:

@@ -28,6 +28,7 @@ from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
+from balsadb.server.runtime.prefetch import is_short, read_rest, read_some
 from balsadb.storage.wal import WalWrite
 
 TICK_SECONDS: Final = 0.010
@@ -365,10 +366,11 @@ class Driver:
         """Read keys from the disk: at once while that is quick, else while the loop goes on (rule R5)."""
         seconds = self._clock.seconds
         began = seconds()
-        if began >= self._read_from and prefetch.is_short:
+        records: list[Record | None] = []
+        if began >= self._read_from and is_short(prefetch):
             patience = READ_SECONDS_MAX + READ_KEY_SECONDS_MAX * len(prefetch.keys)
             try:
-                while not (done := prefetch.read_some()) and seconds() - began < patience:
+                while not (done := read_some(prefetch, records)) and seconds() - began < patience:
                     pass
             except Exception as error:
                 _stop(error)
@@ -376,10 +378,10 @@ class Driver:
             if took > patience:
                 self._read_from = began + SHY_FACTOR * took
             if done:
-                self.replica.prefetched(prefetch, prefetch.records)
+                self.replica.prefetched(prefetch, records)
                 self.wake()
                 return
-        future = self._loop.run_in_executor(None, prefetch.read)
+        future = self._loop.run_in_executor(None, partial(read_rest, prefetch, records))
         future.add_done_callback(partial(self._prefetched, prefetch))
 
     def _prefetched(self, prefetch: Prefetch, done: asyncio.Future[list[Record | None]]) -> None:
