@@ -7,9 +7,9 @@ from math import inf
 
 import pytest
 
-from balsadb.client.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Kind, Probe, Send
+from balsadb.client.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core import ASK_FOR_MEMBERS, ClerkCore
-from balsadb.client.encoding import command
+from balsadb.client.encoding import Kind, command
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]

@@ -2,7 +2,6 @@
 
 import pytest
 
-from balsadb.client.call import Kind
 from balsadb.client.encoding import (
     ARGUMENT_BYTES_MAX,
     ARGUMENTS_MAX,
@@ -12,6 +11,7 @@ from balsadb.client.encoding import (
     ONCE_BYTES,
     ONCE_WORDS,
     READS,
+    Kind,
     classify,
     encode,
     to_python,

@@ -4,8 +4,7 @@ import pytest
 from model_network import World
 
 from balsadb.client import operations
-from balsadb.client.call import Kind
-from balsadb.client.encoding import command, transaction
+from balsadb.client.encoding import Kind, command, transaction
 from balsadb.errors import ClientError, CommandError, NotApplied, OutcomeUnknown, SessionExpired
 
 SEEDS = 400

@@ -5,8 +5,7 @@ from test_core import READ as TEST_READ
 from test_core import Play
 
 from balsadb.client import operations
-from balsadb.client.call import Kind
-from balsadb.client.encoding import bulk, command
+from balsadb.client.encoding import Kind, bulk, command
 from balsadb.client.server_selector import MEMBERS_MAX, ServerSelector, read_members
 from balsadb.client.session import RENEWALS, Session
 from balsadb.errors import (

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, cast, ove
 from balsadb.address import is_ip_address
 from balsadb.client import operations
 from balsadb.client.batch import Batch, as_transaction
-from balsadb.client.call import Address, Call, Close, Command, Connect, Probe, Send
+from balsadb.client.call import Address, Call, Close, Connect, Probe, Send
 from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
-from balsadb.client.encoding import Word
+from balsadb.client.encoding import Command, Word
 from balsadb.client.fork import tell_when_forked
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait, as_it_is

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from enum import Enum
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
+from balsadb.client.encoding import Command, Kind
+from balsadb.client.session import Session
+from balsadb.errors import ClientError
 from balsadb.resp.decode import ReplyParser
-
-if TYPE_CHECKING:
-    from balsadb.client.session import Session
-    from balsadb.errors import ClientError
 
 Address: TypeAlias = tuple[str, int]
 
@@ -113,43 +111,6 @@ SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_T
 
 
 # --------------------------------------------------------------------- calls
-
-
-class Kind(Enum):
-    """What may be done when an answer is lost."""
-
-    READ = 1
-    """Without effect, so it is asked again. The session's own commands are of this kind: they are made to be
-    repeated."""
-    ONCE = 2
-    """A write in a session, so it is asked again under the same number and runs once."""
-    PLAIN = 3
-    """Neither; it is never repeated once its fate is open."""
-
-
-class Command:
-    """One encoded command, or one transaction."""
-
-    __slots__ = ("body", "count", "kind", "lead", "led", "seconds", "size")
-
-    def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
-        self.kind = kind
-        self.count = count
-        """Words of the command."""
-        self.body = body
-        """The words, encoded, without the array's header that tells their count."""
-        self.lead = lead
-        """What is sent before it: MULTI and the commands of the transaction."""
-        self.led = led
-        """Answers that come before the command's own."""
-        self.size = len(lead) + len(body)
-        """Bytes, nearly."""
-        self.seconds = 0.0
-        """How long it may wait at the server until there is something for it."""
-
-    def encoded(self) -> bytes:
-        """Return what goes over the wire outside a session."""
-        return b"%b*%d\r\n%b" % (self.lead, self.count, self.body)
 
 
 class Call:

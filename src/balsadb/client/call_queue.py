@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from math import inf
 from typing import Any, Final
 
-from balsadb.client.call import Call, ClerkOptions, Command, Kind, Random
-from balsadb.client.encoding import command
+from balsadb.client.call import Call, ClerkOptions, Random
+from balsadb.client.encoding import Command, Kind, command
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.session import RENEWALS, Session
 from balsadb.client.verdicts import Verdict, judge
@@ -270,7 +270,7 @@ class CallQueue:
             if not call.done and call.kind is Kind.ONCE:
                 if session is None or not session.id or not session.has_room:
                     return
-                session.number(call)
+                call.session, call.sequence = session, session.next_number()
             held.popleft()
             if not call.done:
                 calls.append(call)

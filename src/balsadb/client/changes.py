@@ -6,8 +6,7 @@ from collections.abc import Callable, Iterable
 from math import inf
 from typing import Any, Generic, NamedTuple
 
-from balsadb.client.call import Kind
-from balsadb.client.encoding import Word, command, to_python
+from balsadb.client.encoding import Kind, Word, command, to_python
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, Wait

@@ -37,9 +37,7 @@ from balsadb.client.call import (
     Call,
     ClerkOptions,
     Close,
-    Command,
     Connect,
-    Kind,
     Link,
     Probe,
     Random,
@@ -47,7 +45,7 @@ from balsadb.client.call import (
 )
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
-from balsadb.client.encoding import encode
+from balsadb.client.encoding import Command, Kind, encode
 from balsadb.client.server_selector import ServerSelector, read_members
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
@@ -423,7 +421,7 @@ class ClerkCore:
         for call in calls:
             if call.kind is Kind.ONCE:
                 assert call.session is not None
-                parts.append(call.session.encode(call))
+                parts.append(call.session.encode(call.command, call.sequence))
             else:
                 parts.append(call.command.encoded())
             if call.first_sent:

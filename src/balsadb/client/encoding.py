@@ -6,9 +6,9 @@ The safe answer is always the default: a command that is not known to be a read 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum
 from typing import Any
 
-from balsadb.client.call import Command, Kind
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.reply import Mapping, NullArray, Refusal, Reply, Status
 
@@ -74,6 +74,43 @@ BLOCKING_READS = frozenset((b"XREAD", b"XREADGROUP"))
 """Commands that may wait, with milliseconds behind BLOCK."""
 
 MULTI = b"*1\r\n$5\r\nMULTI\r\n"
+
+
+class Kind(Enum):
+    """What may be done when an answer is lost."""
+
+    READ = 1
+    """Without effect, so it is asked again. The session's own commands are of this kind: they are made to be
+    repeated."""
+    ONCE = 2
+    """A write in a session, so it is asked again under the same number and runs once."""
+    PLAIN = 3
+    """Neither; it is never repeated once its fate is open."""
+
+
+class Command:
+    """One encoded command, or one transaction."""
+
+    __slots__ = ("body", "count", "kind", "lead", "led", "seconds", "size")
+
+    def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
+        self.kind = kind
+        self.count = count
+        """Words of the command."""
+        self.body = body
+        """The words, encoded, without the array's header that tells their count."""
+        self.lead = lead
+        """What is sent before it: MULTI and the commands of the transaction."""
+        self.led = led
+        """Answers that come before the command's own."""
+        self.size = len(lead) + len(body)
+        """Bytes, nearly."""
+        self.seconds = 0.0
+        """How long it may wait at the server until there is something for it."""
+
+    def encoded(self) -> bytes:
+        """Return what goes over the wire outside a session."""
+        return b"%b*%d\r\n%b" % (self.lead, self.count, self.body)
 
 
 def to_bytes(word: object) -> bytes:

@@ -10,8 +10,18 @@ from datetime import timedelta
 from math import ceil, inf
 from typing import Any, Generic, TypeVar, cast
 
-from balsadb.client.call import ClerkOptions, Command, Kind
-from balsadb.client.encoding import BLOCKING_READS, READS, TIMEOUT_AT, classify, command, to_bytes, to_python
+from balsadb.client.call import ClerkOptions
+from balsadb.client.encoding import (
+    BLOCKING_READS,
+    READS,
+    TIMEOUT_AT,
+    Command,
+    Kind,
+    classify,
+    command,
+    to_bytes,
+    to_python,
+)
 from balsadb.client.session import RENEWALS
 from balsadb.errors import UsageError
 

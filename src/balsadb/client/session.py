@@ -12,8 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.client.call import Call
-from balsadb.client.encoding import bulk
+from balsadb.client.encoding import Command, bulk
 from balsadb.kv.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
@@ -87,16 +86,16 @@ class Session:
         """Tell whether the database may have ended it by now."""
         return now >= self.renewed_at + self.ttl
 
-    def number(self, call: Call) -> None:
-        """Give a write the next number."""
-        call.session, call.sequence = self, self._next
-        self._open.add(self._next)
+    def next_number(self) -> int:
+        """Return the number for the next write, which waits for its answer from now on."""
+        number = self._next
+        self._open.add(number)
         self._next += 1
+        return number
 
-    def encode(self, call: Call) -> bytes:
+    def encode(self, command: Command, number: int) -> bytes:
         """Return what to send for a write that has a number."""
-        command = call.command
-        sequence, lowest = b"%d" % call.sequence, b"%d" % self._lowest
+        sequence, lowest = b"%d" % number, b"%d" % self._lowest
         return b"%b*%d\r\n%b$%d\r\n%b\r\n$%d\r\n%b\r\n%b" % (
             command.lead,
             command.count + 4,

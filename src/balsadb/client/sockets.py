@@ -21,8 +21,9 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from balsadb.client.call import Action, Address, Call, Close, Command, Connect, Probe, Send
+from balsadb.client.call import Action, Address, Call, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
+from balsadb.client.encoding import Command
 from balsadb.client.fork import tell_when_forked
 from balsadb.client.servers import Turns, describe_failure, is_lasting
 from balsadb.client.tls import TlsClient

@@ -28,9 +28,9 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import redis
 
-from balsadb.client.call import Address, Before, Call, ClerkOptions, Close, Command, Connect, Kind, Send
+from balsadb.client.call import Address, Before, Call, ClerkOptions, Close, Connect, Send
 from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import CONNECTION_STATE, READS, command, transaction
+from balsadb.client.encoding import CONNECTION_STATE, READS, Command, Kind, command, transaction
 from balsadb.client.operations import execute
 from balsadb.client.server_selector import read_members
 from balsadb.client.servers import describe_failure, is_lasting

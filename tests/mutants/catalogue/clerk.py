@@ -63,7 +63,7 @@ CLERK = (
         "a number is acknowledged while earlier ones wait for their answers",
         "S2",
         100,
-        ("client.session:Session.encode", 'b"%d" % self._lowest', 'b"%d" % call.sequence'),
+        ("client.session:Session.encode", 'b"%d" % self._lowest', 'b"%d" % number'),
         focus=AT_WORK,
     ),
     mutant(
