@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from balsadb.kv.account import AccountView
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.batch_content import Asker, SelectedAsker
 from balsadb.kv.command import Command, Handler, Kind
@@ -49,7 +50,6 @@ from balsadb.kv.refusals import (
 from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status
 from balsadb.kv.store import OverlayStore
 from balsadb.kv.table import COMMANDS, lookup
-from balsadb.kv.users import Account
 
 _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the least and the greatest number of words that it takes."""
@@ -181,7 +181,7 @@ def _run_for(
     return _run(space, commands, position, stop, replies)
 
 
-def _repeated(account: Account, commands: list[list[bytes]], reply: Reply) -> Reply:
+def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
     """Return the reply to a command, without what its session has kept since the user had more rights."""
     name = commands[0][0] if commands[0] else b""
     if name == ONCE_EXEC and isinstance(reply, list):
@@ -190,7 +190,7 @@ def _repeated(account: Account, commands: list[list[bytes]], reply: Reply) -> Re
     return _withhold(account, commands[0][ONCE_WORDS:], reply) if once else reply
 
 
-def _withhold(account: Account, argv: list[bytes], reply: Reply) -> Reply:
+def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
     if isinstance(reply, Status | Refusal) or account.refuse(argv) is None:
         return reply
     return REPLY_WITHHELD

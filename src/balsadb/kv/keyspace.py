@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from balsadb.errors import InvariantError
+from balsadb.kv.account import AccountView, UsersView
 from balsadb.kv.chance import Chance
 from balsadb.kv.cursors import Cursors
 from balsadb.kv.databases import Databases
@@ -33,8 +34,6 @@ from balsadb.kv.store import OverlayStore, Record, Records, StringRecord, deadli
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
-
-    from balsadb.kv.users import Account, Users  # it knows the table of all commands, which know the keyspace
 
 
 class Keyspace:
@@ -77,7 +76,7 @@ class Keyspace:
 
     history: History
     """What the newest entries have done. Given from outside; a transaction has none."""
-    users: Users
+    users: UsersView
     """The rights of users. Given from outside, as `inside` is."""
     inside: Callable[[Keyspace, list[bytes], Refusal], Reply]
     """Runs a command within another one, or answers the refusal when it must not stand there. Given from
@@ -122,7 +121,7 @@ class Keyspace:
         """What clients want to hear of (`kv.event_classes`)."""
         self.events = 0
         """The same, or 0 when there is no channel on which it would be told."""
-        self.asker: Account | None = None
+        self.asker: AccountView | None = None
         """The user of the command under way; None for one that may do everything (rule S7)."""
         self.draws = 0
         """How often reads between entries have drawn something."""

@@ -161,7 +161,8 @@ class StateMachine:
         """The parts of the state that have deadlines, in the order in which they remove what is due."""
         self._space.inside = run_inside
         self._space.history = History()
-        self.users = self._space.users = Users()
+        self.users = Users()
+        self._space.users = self.users
         if bookkeeping is not None and base is not None:
             self.restore(base, bookkeeping)
 

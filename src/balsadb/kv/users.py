@@ -2,12 +2,13 @@
 
 What holds at every moment, on every replica after the same entry:
 
-    a user is the name and the log index at which it was made: a later user of the same name is another one a
-    command runs with the rights that its user has at the command's own place in the log, so a late payload
-    uses no right that was taken away a user who is deleted or switched off has no rights `default` is not in
-    here: it may do everything, and its password is the matter of each node there are no passwords in here,
-    only salted hashes, which the node makes that puts a change into the log counts and bytes are bounded by
-    constants
+* A user is the name and the log index at which it was made: a later user of the same name is another one.
+* A command runs with the rights that its user has at the command's own place in the log, so a late payload
+  uses no right that was taken away.
+* A user who is deleted or switched off has no rights.
+* `default` is not in here: it may do everything, and its password is the matter of each node.
+* There are no passwords in here, only salted hashes, made by the node that puts a change into the log.
+* Counts and bytes are bounded by constants.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
+from balsadb.kv.account import AccountView, User
 from balsadb.kv.features import NEWEST, TYPES
 from balsadb.kv.glob import PATTERN_BYTES_MAX
 from balsadb.kv.limits import (
@@ -54,31 +56,6 @@ _VOID: Final = frozenset({b"sanitize-payload", b"skip-sanitize-payload"})
 _KEY_KINDS: Final = {b"%R": b"%R~", b"%W": b"%W~", b"%RW": b"~", b"%WR": b"~", b"": b"~"}
 
 
-class User(msgspec.Struct, frozen=True, array_like=True):
-    """One user, as it stands in the state."""
-
-    name: bytes
-    born: int
-    """Log index of the entry that made it."""
-    on: bool = False
-    nopass: bool = False
-    """True when any password is right."""
-    passwords: tuple[bytes, ...] = ()
-    """Salted hashes, `scrypt:<salt>:<hash>`."""
-    rules: tuple[bytes, ...] = ()
-    """Commands given and taken, in their order, such as `+@read` and `-get`; `+@all` only as the first."""
-    patterns: tuple[bytes, ...] = ()
-    """Of keys: `~app:*`, `%R~x` to read, `%W~x` to write."""
-    channels: tuple[bytes, ...] = ()
-    """Patterns of channels. Only what `default` may do as well begins with all of them, `*`."""
-
-    @property
-    def commands(self) -> bytes:
-        """The rules as ACL GETUSER shows them."""
-        base = () if self.rules[:1] == (b"+@all",) else (b"-@all",)
-        return b" ".join((*base, *self.rules))
-
-
 class Account:
     """A user with the rights that follow from its rules."""
 
@@ -87,6 +64,11 @@ class Account:
     def __init__(self, user: User) -> None:
         self.user = user
         self.rights = Rights(user.name, user.rules, user.patterns, user.channels)
+
+    @property
+    def reads_all_keys(self) -> bool:
+        """Tell whether the user may read whatever key there is."""
+        return self.rights.reads_all_keys
 
     def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
         """Return why the user may not run a command, or None."""
@@ -131,7 +113,7 @@ class Users:
         account = self._accounts.get(name)
         return account if account is not None and account.user.born == born else Account(User(name, born))
 
-    def may(self, asker: Account | None, argv: list[bytes]) -> bool | None:
+    def may(self, asker: AccountView | None, argv: list[bytes]) -> bool | None:
         """Tell whether a client may run a command, or None if there is no such command."""
         if lookup(argv[0]) is None:
             return None

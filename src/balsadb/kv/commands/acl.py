@@ -6,16 +6,14 @@ send those: they are in no table. `ACL.SETUSER` holds hashes where the client wr
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from balsadb.kv.account import User
 from balsadb.kv.command import Handler
 from balsadb.kv.commands.local import local, sub
 from balsadb.kv.glob import write_pattern
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.reply import OK, Distinct, Mapping, Refusal, Reply
-
-if TYPE_CHECKING:
-    from balsadb.kv.users import User  # it knows the table of all commands, which knows this module
 
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:

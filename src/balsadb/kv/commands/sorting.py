@@ -138,7 +138,7 @@ def _number(text: bytes) -> float:
 
 def _check_right(space: Keyspace, option: bytes) -> None:
     """Refuse an option that may read any key to a user without that right."""
-    if space.asker is not None and not space.asker.rights.reads_all_keys:
+    if space.asker is not None and not space.asker.reads_all_keys:
         raise Refused(Refusal(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option))
 
 

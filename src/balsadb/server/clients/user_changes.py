@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from balsadb.kv.account import User
 from balsadb.kv.glob import read_pattern
 from balsadb.kv.limits import USER_PASSWORDS_MAX
 from balsadb.kv.refusals import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
 from balsadb.kv.reply import OK, Refusal, Status
-from balsadb.kv.users import DEFAULT, SECRET, Draft, User, Users, is_hash, is_user_name, is_void
+from balsadb.kv.users import DEFAULT, SECRET, Draft, Users, is_hash, is_user_name, is_void
 from balsadb.server.security.accounts import Accounts
 from balsadb.server.security.passwords import hash_digest, hash_password, salt_of
 
