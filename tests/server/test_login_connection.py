@@ -11,7 +11,7 @@ import pytest
 
 from balsadb.errors import UsageError
 from balsadb.server.clients import login_connection
-from balsadb.server.clients.commands.connection import Login
+from balsadb.server.clients.login import Login
 from balsadb.server.clients.login_connection import LoginConnection
 from balsadb.server.security import logins, passwords
 from server.lone_node import lone_node

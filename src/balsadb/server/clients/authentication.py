@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from balsadb.kv.reply import Refusal
 from balsadb.replica.request import Request
-from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_PASSWORD, Login, logged_in
+from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_PASSWORD, logged_in
+from balsadb.server.clients.login import Login
 from balsadb.server.clients.user_changes import Loggable
 from balsadb.server.security.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.security.passwords import DEFAULT

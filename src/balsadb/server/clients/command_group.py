@@ -13,7 +13,7 @@ from balsadb.kv.table import COMMANDS, Command, Kind, lookup
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.client_state import ClientState, Interest
-from balsadb.server.clients.commands.connection import Login
+from balsadb.server.clients.login import Login
 from balsadb.server.observability.telemetry import CommandCounts
 
 # Found once here: to look into an enumeration takes as long as to count a command.

@@ -18,9 +18,9 @@ from balsadb.server.clients.authentication import change_users, log_in
 from balsadb.server.clients.buffers import PIPELINE_BYTES_MAX
 from balsadb.server.clients.command_group import CommandGroup
 from balsadb.server.clients.commands.client_state import ClientState, Replies
-from balsadb.server.clients.commands.connection import Login
 from balsadb.server.clients.dispatcher import Dispatcher
 from balsadb.server.clients.guards import Sorter, sorter
+from balsadb.server.clients.login import Login
 from balsadb.server.clients.replies import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.waiting_input import WaitingInput
 from balsadb.server.clients.weight import unread_bytes

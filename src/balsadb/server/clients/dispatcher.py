@@ -25,10 +25,11 @@ from balsadb.server.clients.command_group import CommandGroup
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.client_state import ClientState, Interest, Replies
 from balsadb.server.clients.commands.config import events_of
-from balsadb.server.clients.commands.connection import Login, read_login
+from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING
 from balsadb.server.clients.commands.texts import unknown_command, word
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.login import Login
 from balsadb.server.clients.transaction import Transactions
 from balsadb.server.observability.telemetry import UNKNOWN_COMMAND, CommandCounts
 from balsadb.server.security.passwords import DEFAULT

@@ -17,8 +17,9 @@ from balsadb.kv.users import Users
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.command_group import CommandGroup
 from balsadb.server.clients.commands.client_state import ClientState
-from balsadb.server.clients.commands.connection import Login, read_login
+from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.dispatcher import Dispatcher
+from balsadb.server.clients.login import Login
 from balsadb.server.observability.telemetry import CommandCounts
 from balsadb.server.security.accounts import Accounts
 from balsadb.server.security.passwords import DEFAULT, NO_USER

@@ -16,9 +16,10 @@ from balsadb.kv.table import lookup
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.commands.client_state import ClientState
-from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_PASSWORD, Login, logged_in
+from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_PASSWORD, logged_in
 from balsadb.server.clients.connection import ClientConnection
 from balsadb.server.clients.guards import Lock
+from balsadb.server.clients.login import Login
 from balsadb.server.security.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.security.passwords import NO_USER
 

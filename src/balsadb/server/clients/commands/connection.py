@@ -13,6 +13,7 @@ from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.texts import PONG, shown, word
 from balsadb.server.clients.commands.topology import head
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.login import Login
 
 REDIS_VERSION: Final = b"7.4.1"
 """The version of Redis whose commands and words this server follows; clients switch features by it."""
@@ -20,34 +21,12 @@ REDIS_MODE: Final = b"standalone"
 """Not "cluster": clients that go by it would refuse commands over keys of several slots, which work here.
 Cluster-aware clients ask CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
 
-NO_PASSWORD: Final = Refusal(
-    b"ERR AUTH <password> called without any password configured for the default user. "
-    b"Are you sure your configuration is correct?"
-)
 TOO_MANY_CLIENTS: Final = Refusal(b"ERR max number of clients reached")
 WRONG_PASSWORD: Final = Refusal(b"WRONGPASS invalid username-password pair or user is disabled.")
 _PASSWORD: Final = b" "
 """Where `_hello_options` puts it: no option is called so."""
 _NO_PROTOCOL: Final = Refusal(b"NOPROTO unsupported protocol version")
 _NOT_A_PROTOCOL: Final = Refusal(b"ERR Protocol version is not an integer or out of range")
-
-
-class Login:
-    """A user's name and password, to be checked, and the AUTH or HELLO that they came with."""
-
-    __slots__ = ("argv", "password", "user")
-
-    def __init__(self, argv: list[bytes], user: bytes, password: bytes) -> None:
-        self.argv = argv
-        self.user = user
-        self.password = password
-
-    def refuse_open(self) -> Refusal | None:
-        """Say what is wrong with an AUTH for `default` when that needs no password; None: nothing.
-
-        Any password is right then. But a client that gives one and no name expects that one is needed.
-        """
-        return NO_PASSWORD if len(self.argv) == 2 else None
 
 
 def ping(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

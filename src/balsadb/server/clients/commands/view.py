@@ -16,10 +16,13 @@ from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Te
 from balsadb.server.clients.commands.client_state import ClientState
 
 if TYPE_CHECKING:
-    from balsadb.server.clients.listener import Listener
+    from balsadb.server.clients.monitors import Monitors
+    from balsadb.server.clients.pause import Pause
     from balsadb.server.clients.settings import Settings
+    from balsadb.server.clients.slow_log import SlowLog
     from balsadb.server.clients.subscriptions import Subscriptions
     from balsadb.server.clients.tracking import Tracking
+    from balsadb.server.observability.telemetry import CommandCounts
 
 
 class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,6 +99,37 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Client commands answered since the start."""
 
 
+class IdleLimit(Protocol):
+    """How long a client may be silent. `Sweeper` says more."""
+
+    idle_ms_max: int
+
+    def close_idle(self, idle_ms_max: int, /) -> None: ...
+
+
+class ClientPort(Protocol):
+    """What the commands of operators need of the `Listener`, which says what each of these is."""
+
+    clients_max: int
+    counts: CommandCounts
+    monitors: Monitors
+    pause: Pause
+    slow_log: SlowLog
+
+    @property
+    def sweeper(self) -> IdleLimit: ...
+
+    def resume(self) -> None: ...
+
+    def may_give(self, client: ClientState, argv: list[bytes]) -> bool: ...
+
+    def has_user(self, name: bytes) -> bool: ...
+
+    def forget(self, client: ClientState) -> None: ...
+
+    def kill(self, clients: Iterable[ClientState], asker: ClientState) -> None: ...
+
+
 class NodeView(Protocol):
     """The node, as commands see it. All methods are quick; those named after a deed do it."""
 
@@ -125,7 +159,7 @@ class NodeView(Protocol):
         ...
 
     @property
-    def listener(self) -> Listener:
+    def listener(self) -> ClientPort:
         """The client port: all connections of the node, and what operators want to know of them."""
         ...
 
