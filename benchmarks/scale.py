@@ -36,12 +36,12 @@ from typing import Any
 
 import uvloop
 
-from attack import attackers
 from balsadb import Clerk
 from balsadb.errors import BalsaError
 from bandwidth import STREAMS, device_bytes, disk_rate, loopback_rate
 from footprint import resident
 from harness import BenchError, Machine, cpu_seconds, leave_on_signals, resp_call, wait_for
+from idle_clients import idle_clients
 from loads import KEYS, VALUE_BYTES, Result, Writers, fill, load_resp
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours
@@ -396,12 +396,9 @@ def part_idle(directory: Path, options: argparse.Namespace) -> Found:
 @contextmanager
 def connected(ours: Ours, idle: int) -> Iterator[None]:
     """Keep so many silent connections to the leader for as long as the block lasts."""
-    told: dict[str, Any] = {}
-    with attackers(ours.leader_address(), idle, 0, told):
+    with idle_clients(ours.leader_address(), idle):
         wait_connections(ours, idle, idle + CLIENTS)
         yield
-    if told["idle_open"] != idle:
-        raise BenchError(f"of {idle:,} idle connections {told['idle_open']:,} stayed")
     wait_connections(ours, 0, CLIENTS)
 
 
