@@ -425,7 +425,7 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
         "--run-seconds",
         type=float,
         default=6.0,
-        help="length of one side of a pair (default 6: one or two checkpoints on every node)",
+        help="length of one side of a pair (default 6: one or two checkpoints a node)",
     )
     parser.add_argument("--only", choices=PARTS, action="append", help="do this part; may be repeated")
     parser.add_argument(

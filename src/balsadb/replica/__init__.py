@@ -26,4 +26,4 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
-__all__ = ["Effects", "ConnectionOrder", "Replica", "ReplicaOptions", "Request", "RequestKind"]
+__all__ = ["ConnectionOrder", "Effects", "Replica", "ReplicaOptions", "Request", "RequestKind"]
