@@ -9,8 +9,8 @@ footprint  one key, and then many keys, are overwritten without end: log, state 
            as they are, and the log within 2 x snapshot-log-bytes + one segment on every node
 restart    all nodes with all keys get SIGKILL; how long after its start does each answer a write and a read
 transfer   a follower's state is wiped, and its log too old; it comes back while 64 clients write
-checkpoints       SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how long
-           each step of a checkpoint takes by itself
+cuts       SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how
+           long each step of a checkpoint takes by itself
 
 The exit status is 1 when the log outgrew its bound.
 """
