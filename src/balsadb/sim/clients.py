@@ -8,7 +8,6 @@ definite refusal takes it out, and silence or `-UNKNOWN` leaves it open.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 from balsadb.kv.reply import Refusal, Reply, Status
 from balsadb.raft.types import NodeId
@@ -16,9 +15,7 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
-
-if TYPE_CHECKING:
-    from balsadb.sim.world import World
+from balsadb.sim.views import WorldView
 
 THINK_US_MAX = 30_000
 """Longest pause between an answer and the next operation."""
@@ -41,7 +38,7 @@ class Client:
     """One client of the simulated cluster."""
 
     def __init__(
-        self, world: World, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
+        self, world: WorldView, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
     ) -> None:
         self.number = number
         self.history: list[Operation] = []

@@ -10,17 +10,15 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import Any, Protocol, cast
 
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.peers.calls import PROBE_SECONDS
 from balsadb.server.peers.snapshots import Inbox, Line, SnapshotReceiver
 from balsadb.sim.network import Network
+from balsadb.sim.views import WorldView
 from balsadb.wire.frame import FrameDecoder
 from balsadb.wire.transfer import Installed, Transfer
-
-if TYPE_CHECKING:
-    from balsadb.sim.world import World
 
 AGAIN_US = 200_000
 """Time after which what was lost is sent again."""
@@ -162,7 +160,7 @@ class End(asyncio.Transport):
 class Connections:
     """All connections of a run."""
 
-    def __init__(self, world: World, rng: random.Random) -> None:
+    def __init__(self, world: WorldView, rng: random.Random) -> None:
         self.scheduler = world.scheduler
         self._world = world
         self._rng = rng

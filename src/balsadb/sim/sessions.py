@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from balsadb.kv.batch import ONCE_EXEC
 from balsadb.kv.refusals import SEQUENCE_BELOW, SESSION_EXPIRED
@@ -22,9 +21,7 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE, THINK_US_MAX
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
-
-if TYPE_CHECKING:
-    from balsadb.sim.world import World
+from balsadb.sim.views import WorldView
 
 CALLS_MAX = 3
 """Writes under way at a time."""
@@ -65,7 +62,7 @@ class SessionClient:
     """One client with one session at a time."""
 
     def __init__(
-        self, world: World, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
+        self, world: WorldView, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
     ) -> None:
         self.number = number
         self.history: list[Operation] = []

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import random
 from enum import Enum
-from typing import TYPE_CHECKING
 
 from balsadb.kv.batch import ASKED
 from balsadb.kv.refusals import USER_GONE
@@ -25,10 +24,7 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.clients import DEFINITE, THINK_US_MAX
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Operation
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
+from balsadb.sim.views import ServerView, WorldView
 
 KEY = b"guest"
 """The only key that the user may use; no other client uses it."""
@@ -50,7 +46,7 @@ class Stage(Enum):
 class Guest:
     """The user and the operator."""
 
-    def __init__(self, world: World, number: int, rng: random.Random) -> None:
+    def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
         self.history: list[Operation] = []
         """Empty: the rights are judged at once, and no other client uses the key."""
@@ -105,12 +101,12 @@ class Guest:
             case _:
                 self._work(server)
 
-    def _change(self, server: Server, words: list[bytes]) -> None:
+    def _change(self, server: ServerView, words: list[bytes]) -> None:
         request = Request(ConnectionOrder(self), RequestKind.WRITE, [words], [], 1, 0)
         request.asker = DEFAULT, 0, 0
         self._send(server, request, None)
 
-    def _work(self, server: Server) -> None:
+    def _work(self, server: ServerView) -> None:
         """Let the user do one thing, and not wait for it when the operator is about to come."""
         read = [ASKED, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
@@ -130,7 +126,7 @@ class Guest:
                 self._stage, self._round = Stage.MAKING, self._round + 1
             self.begin()
 
-    def _send(self, server: Server, request: Request, stage: Stage | None) -> None:
+    def _send(self, server: ServerView, request: Request, stage: Stage | None) -> None:
         assert server.replica is not None
         self._requests[request] = server.id, stage, self._round
         server.replica.submit(request)

@@ -6,22 +6,18 @@ What it is told is judged at once, by what the log says.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import Request
 from balsadb.sim.clients import THINK_US_MAX
 from balsadb.sim.history import Operation
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
+from balsadb.sim.views import ServerView, WorldView
 
 
 class Visitor:
     """What all of them do; `draw` and `judge` are each one's own."""
 
-    def __init__(self, world: World, number: int, rng: random.Random) -> None:
+    def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
         self.history: list[Operation] = []
         """Empty, see above."""
@@ -55,11 +51,11 @@ class Visitor:
         else:
             self.begin()
 
-    def reachable(self) -> list[Server]:
+    def reachable(self) -> list[ServerView]:
         """Return the servers that may answer."""
         return [s for s in self._world.servers.values() if s.replica and not s.replica.outside]
 
-    def submit(self, server: Server, request: Request) -> None:
+    def submit(self, server: ServerView, request: Request) -> None:
         """Send a request."""
         assert server.replica is not None
         self.request, self.server = request, server.id
@@ -81,7 +77,7 @@ class Visitor:
 
     # ------------------------------------------------------------ each one's own
 
-    def choose(self, servers: list[Server]) -> Server:
+    def choose(self, servers: list[ServerView]) -> ServerView:
         """Return where to go."""
         return self._rng.choice(servers)
 

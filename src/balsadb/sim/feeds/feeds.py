@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.history import HISTORY_BYTES_MAX
 from balsadb.sim.feeds.book import Book
@@ -12,12 +12,9 @@ from balsadb.sim.feeds.sleeper import Sleeper
 from balsadb.sim.feeds.waiters import Deliveries, Waiter
 from balsadb.sim.feeds.watchers import Watcher
 from balsadb.sim.feeds.writer import Writer
+from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.visitor import Visitor
 from balsadb.sim.watched import WatchedMachine
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
 
 WAITERS: Final = 3
 WATCHERS: Final = 2
@@ -29,7 +26,7 @@ HISTORY_BYTES: Final = (HISTORY_BYTES_MAX, 40_000)
 class Feeds:
     """The clients, and what they need to know of each server."""
 
-    def __init__(self, world: World, seed: int, first: int) -> None:
+    def __init__(self, world: WorldView, seed: int, first: int) -> None:
         rng = random.Random(f"feeds of {seed}")
         numbers = iter(range(first, first + WAITERS + WATCHERS + WRITERS + 1))
 
@@ -49,7 +46,7 @@ class Feeds:
         for _ in range(WRITERS):
             self.clients.append(Writer(world, next(numbers), fork(), book, self.listeners, others))
 
-    def started(self, server: Server) -> None:
+    def started(self, server: ServerView) -> None:
         """Note that a process has started."""
         assert server.replica is not None
         machine = server.replica.machine

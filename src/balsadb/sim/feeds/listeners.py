@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.observed import Publication
 from balsadb.raft.types import Index, NodeId
@@ -17,11 +17,8 @@ from balsadb.server.clients.subscriptions import Kind, Subscriptions
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.feeds.book import Book
 from balsadb.sim.feeds.fixtures import CHANNEL
+from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.visitor import Visitor
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
 
 WANTED: Final = ((Kind.CHANNEL, CHANNEL), (Kind.PATTERN, b"*"), (Kind.SHARD, CHANNEL))
 COMING_US_MAX: Final = (1, 100_000, 1_000_000)
@@ -59,7 +56,7 @@ class Listener:
 class Listeners(Visitor):
     """All subscribers; those of a node are gone with its process."""
 
-    def __init__(self, world: World, number: int, rng: random.Random, book: Book) -> None:
+    def __init__(self, world: WorldView, number: int, rng: random.Random, book: Book) -> None:
         super().__init__(world, number, rng)
         self._book = book
         self._subscriptions: dict[NodeId, Subscriptions] = {}
@@ -72,7 +69,7 @@ class Listeners(Visitor):
     def begin(self) -> None:
         """Do nothing: they come when a process starts."""
 
-    def started(self, server: Server) -> None:
+    def started(self, server: ServerView) -> None:
         """Send some to a process that has just started."""
         assert server.replica is not None
         self._subscriptions[server.id] = Subscriptions(self._hear)
@@ -80,11 +77,11 @@ class Listeners(Visitor):
         for kind, name in WANTED:
             self._come(server, kind, name)
 
-    def _come(self, server: Server, kind: Kind, name: bytes) -> None:
+    def _come(self, server: ServerView, kind: Kind, name: bytes) -> None:
         delay = self._rng.randrange(self._rng.choice(COMING_US_MAX))
         self._world.scheduler.after(delay, self._subscribe, server, server.starts, kind, name)
 
-    def _subscribe(self, server: Server, start: int, kind: Kind, name: bytes) -> None:
+    def _subscribe(self, server: ServerView, start: int, kind: Kind, name: bytes) -> None:
         if server.replica is None or server.starts != start or server.replica.removed:
             return
         self._count += 1
@@ -98,7 +95,7 @@ class Listeners(Visitor):
         """Return those of a node."""
         return [listener for listener in self._listeners.values() if listener.server == server]
 
-    def published(self, server: Server, messages: Sequence[Publication]) -> None:
+    def published(self, server: ServerView, messages: Sequence[Publication]) -> None:
         """Let a node deliver messages, and see whether all are there."""
         self._subscriptions[server.id].publish(messages)
         for listener in self.at(server.id):
@@ -120,7 +117,7 @@ class Listeners(Visitor):
             listener.place += 1
         return messages[listener.place] if listener.place < len(messages) else None
 
-    def _check_heard(self, server: Server, listener: Listener) -> None:
+    def _check_heard(self, server: ServerView, listener: Listener) -> None:
         assert server.replica is not None
         expected = self._next(listener)
         if expected is not None and expected[0] <= server.replica.machine.applied_index:
@@ -130,7 +127,7 @@ class Listeners(Visitor):
         who = f"a subscriber of {listener.name!r} ({listener.kind.name.lower()}) at server {listener.server}"
         return SafetyViolation("feeds", f"{who} {what}", servers=(listener.server,))
 
-    def missed(self, server: Server) -> None:
+    def missed(self, server: ServerView) -> None:
         """Let all go whose node has passed over messages; they come again."""
         for listener in self.at(server.id):
             self._subscriptions[server.id].forget(listener.client)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.reply import NullArray, Refusal
 from balsadb.kv.users import DEFAULT
@@ -15,10 +15,7 @@ from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.feeds.book import Book
 from balsadb.sim.feeds.fixtures import DATABASE, GROUP, LISTS, SORTED_SET, STREAM, elements_in
 from balsadb.sim.feeds.sleeper import Sleeper
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
+from balsadb.sim.views import ServerView, WorldView
 
 TIMES_MS: Final = (0, 0, 20, 100, 700)
 """How long they wait; 0 for ever."""
@@ -63,7 +60,7 @@ class Deliveries:
 class Waiter(Sleeper):
     """One client that waits for elements."""
 
-    def __init__(self, world: World, number: int, rng: random.Random, deliveries: Deliveries) -> None:
+    def __init__(self, world: WorldView, number: int, rng: random.Random, deliveries: Deliveries) -> None:
         super().__init__(world, number, rng)
         self._deliveries = deliveries
         self._origin: tuple[NodeId, int] = 0, 0
@@ -99,7 +96,7 @@ class Waiter(Sleeper):
         request.asker, request.waits = (DEFAULT, 0, DATABASE), True
         return request
 
-    def submit(self, server: Server, request: Request) -> None:
+    def submit(self, server: ServerView, request: Request) -> None:
         """Send a command."""
         assert server.replica is not None
         self._origin, self._called_ms = (server.id, server.replica.boot), self._world.scheduler.now_ms

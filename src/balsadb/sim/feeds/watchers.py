@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.batch import ASKED
 from balsadb.kv.history import HISTORY_BYTES_MAX
@@ -21,11 +21,8 @@ from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.feeds.book import Book, Contents
 from balsadb.sim.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, SCRIPT
 from balsadb.sim.feeds.sleeper import Sleeper
+from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.watched import WatchedMachine
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
 
 PREFIXES: Final = (b"", b"f:", b"f:s")
 TIMES_MS: Final = (0, 30, 200)
@@ -43,7 +40,7 @@ class Watcher(Sleeper):
     """One client that follows keys."""
 
     def __init__(
-        self, world: World, number: int, rng: random.Random, book: Book, history_bytes_max: int
+        self, world: WorldView, number: int, rng: random.Random, book: Book, history_bytes_max: int
     ) -> None:
         super().__init__(world, number, rng)
         self._book = book
@@ -59,7 +56,7 @@ class Watcher(Sleeper):
         self._late_ms = 0
         """When something was first there that it had not heard."""
 
-    def choose(self, servers: list[Server]) -> Server:
+    def choose(self, servers: list[ServerView]) -> ServerView:
         """Stay for a while, above all where something was refused."""
         own = next((s for s in servers if s.id == self.server and s.starts == self._start), None)
         if own is not None and (self._refused or self._rng.random() < STAYING):
@@ -80,7 +77,7 @@ class Watcher(Sleeper):
         request.waits = True
         return request
 
-    def submit(self, server: Server, request: Request) -> None:
+    def submit(self, server: ServerView, request: Request) -> None:
         """Send the question."""
         self._start, self._late_ms = server.starts, 0
         super().submit(server, request)

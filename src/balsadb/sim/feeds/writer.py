@@ -6,7 +6,7 @@ A part of its transactions and scripts must fail. Of what they have done until t
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.batch import EXEC
 from balsadb.kv.reply import NullArray, Receipt, Refusal
@@ -28,11 +28,8 @@ from balsadb.sim.feeds.fixtures import (
 )
 from balsadb.sim.feeds.listeners import Listeners
 from balsadb.sim.feeds.sleeper import Sleeper
+from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.visitor import Visitor
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
 
 EVENTS: Final = b"Kgxd"
 """Keyspace events of general commands and expired keys; with `d`, or nodes would keep no changes any more."""
@@ -51,7 +48,7 @@ class Writer(Visitor):
 
     def __init__(
         self,
-        world: World,
+        world: WorldView,
         number: int,
         rng: random.Random,
         book: Book,
@@ -79,7 +76,7 @@ class Writer(Visitor):
         self._elements.append(name_element(self._book.elements))
         return self._elements[-1]
 
-    def choose(self, servers: list[Server]) -> Server:
+    def choose(self, servers: list[ServerView]) -> ServerView:
         """Stay where answers come soon."""
         own = next((server for server in servers if server.id == self.server), None)
         self._sent_us = self._world.scheduler.now_us
