@@ -419,7 +419,7 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--snapshot-log-bytes",
         default="64MiB",
-        help="the nodes' setting for these (default 64MiB, as theirs); with less log checkpoints come oftener",
+        help="the nodes' setting for these (default 64MiB, as theirs); less log, more checkpoints",
     )
     parser.add_argument(
         "--run-seconds",

@@ -1,4 +1,4 @@
-"""Modules do not import each other in circles, also not under `TYPE_CHECKING`, but for the few listed here."""
+"""Modules import each other in no circles, even under `TYPE_CHECKING`, but for the few listed here."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ async def use_all_methods(servers):
         try:
             await clerk.increment("greeting")
         except CommandError as error:
-            assert error.code == "ERR"
+            assert error.code == "ERR"  # noqa: PT017
         else:
             raise AssertionError("a word was counted up")
 

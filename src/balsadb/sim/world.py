@@ -77,10 +77,10 @@ class World:
         """Everything that has happened; arrivals of messages as they are, because they are many."""
         self._hash = 0
         voters = tuple(range(1, self.plan.nodes + 1))
-        self.configuration = Configuration(
+        self.configuration: Configuration = Configuration(
             voters=voters, members=tuple(Member(node, f"peer:{node}") for node in voters)
         )
-        self.log_checker = LogChecker()
+        self.log_checker: LogChecker = LogChecker()
         self.order = AppliedOrder()
         self.reference = Reference(voters)
         self.members = MemberWatch(self.configuration)
