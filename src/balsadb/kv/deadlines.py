@@ -6,7 +6,7 @@ that overwrites blindly leaves it, and it is dropped when it is due and the reco
 Which hints there are depends on the log alone, so all replicas remove the same keys at the same entries.
 
     near      the smallest hints, sorted, at most NEAR_MAX          -> due -> looked at and dropped
-    changes   hints set and dropped since the newest checkpoint            -> freeze -> a checkpoint
+    changes   hints set and dropped since the newest checkpoint     -> freeze -> a checkpoint
     frozen    those of checkpoints that are not written yet
     base      all hints as of the newest written checkpoint, on disk
 

@@ -1,9 +1,9 @@
 """Keys in memory in front of keys on disk.
 
-    changes     of entries applied since the newest checkpoint          -> freeze -> a checkpoint
-    checkpoints        frozen, being written, oldest first              -> written -> cached
-    cached      what the newest written checkpoints changed, and what was read, as long as memory allows
-    base        everything as of the newest written checkpoint, on disk
+    changes      of entries applied since the newest checkpoint   -> freeze -> a checkpoint
+    checkpoints  frozen, being written, oldest first              -> written -> cached
+    cached       what the newest written checkpoints changed, and what was read, as long as memory allows
+    base         everything as of the newest written checkpoint, on disk
 
 A key is looked up in one place that holds all of the first three; only a key that is not there is read from
 the base, once. So the keys in use are answered without leaving Python, however many others there are.
