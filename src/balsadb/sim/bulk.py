@@ -9,18 +9,15 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.batch import EXEC
 from balsadb.kv.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.reply import Reply
-from balsadb.replica.request import Command, Lane, Request, RequestKind
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.visitor import Visitor
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
 
 SIZES: Final = (3, 3, 30, 30, 100, 300, EXPIRED_PER_ENTRY_MAX + 50)
 """Keys of a command or a transaction. The most are more than one entry removes when they are due."""
@@ -32,7 +29,7 @@ WATCHED_MAX: Final = 12
 class BulkClient(Visitor):
     """One client."""
 
-    def __init__(self, world: World, number: int, rng: random.Random) -> None:
+    def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         super().__init__(world, number, rng)
         self._serial = 0
         self._key = b""
@@ -42,7 +39,7 @@ class BulkClient(Visitor):
         self._next: deque[Request] = deque()
         """What follows from the last answer."""
 
-    def choose(self, servers: list[Server]) -> Server:
+    def choose(self, servers: list[ServerView]) -> ServerView:
         """Stay with the server as long as it runs."""
         return next((server for server in servers if server.id == self.server), None) or super().choose(
             servers
@@ -59,7 +56,7 @@ class BulkClient(Visitor):
         value = b"%d.%d" % (self.number, self._serial)
         self._key = keys[-1]
         watch = [[b"RAFT.VERSIONS", self._key], [b"GET", self._key]]
-        self._next.append(Request(Lane(self), RequestKind.READ, watch, (), len(watch), 0))
+        self._next.append(Request(ConnectionOrder(self), RequestKind.READ, watch, (), len(watch), 0))
         if dice < 0.25:
             return self._write([[b"DEL", *keys]])
         if dice < 0.5:
@@ -71,7 +68,7 @@ class BulkClient(Visitor):
         return self._write([[EXEC, b"%d" % len(commands)], *commands])
 
     def _write(self, commands: list[Command]) -> Request:
-        return Request(Lane(self), RequestKind.WRITE, commands, (), 1, 0)
+        return Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
 
     def judge(self, request: Request) -> None:
         """Take the version of a watched key, or look at what a transaction has found under it."""

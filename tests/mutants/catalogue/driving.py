@@ -188,7 +188,7 @@ DRIVING = (
         "a FLUSHALL in a transaction does not reach the disk",
         "C1, S5",
         40,
-        ("kv.cut:Cut.build", "batch.clear()", "pass"),
+        ("kv.checkpoint:Checkpoint.build", "batch.clear()", "pass"),
         focus=BULK,
     ),
 )
