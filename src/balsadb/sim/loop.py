@@ -105,8 +105,9 @@ class ProcessLoop:
     def kill(self) -> list[Callable[[], Any]]:
         """End; return what threads had not done, or only in part."""
         self._closed = True
+        jobs = [job for job, _ in self._jobs.values()]
         self.enter(self._end_tasks)
-        jobs, self._jobs = [job for job, _ in self._jobs.values()], {}
+        self._jobs = {}  # also what the tasks order in `finally`, which a killed process does not run
         return jobs
 
     # ---------------------------------------------------------------- threads
