@@ -1,0 +1,165 @@
+"""The longest wait of a client under steady writes at all nodes, and what stood still meanwhile.
+
+    python benchmarks/pauses.py --seconds 600 --rate 5000 --round-trip 0.5
+
+The load runs in periods of some seconds. Beside it, processes that have nothing to do with BalsaDB take the
+machine's own pauses: one on each processor that only sleeps, and one that syncs a file. Each period with a
+long wait is printed with those, and with the longest turn and sync that the nodes have counted.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import math
+import multiprocessing
+import os
+import re
+import statistics
+import sys
+import tempfile
+import time
+import urllib.request
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from balsadb.errors import BalsaError
+from harness import BenchError, Machine, leave_on_signals
+from lan import Lan
+from loads import load_resp
+from report import Verdict, print_verdicts
+from systems import Ours
+
+CLIENTS = 64
+PERIOD_SECONDS = 5.0
+PAUSE_MS_MAX = 50.0
+PROBE_SECONDS = 0.005
+BUCKET = re.compile(r'balsadb_(turn|wal_sync)_duration_seconds_bucket\{le="(.+)"\} (\S+)')
+
+
+class Probe:
+    """A process that does something small again and again, and notes the longest time that this took."""
+
+    def __init__(self, prepare: Callable[[], Callable[[], object]]) -> None:
+        self._longest = multiprocessing.RawValue("d", 0.0)
+        self.process = multiprocessing.get_context("fork").Process(target=self._run, args=[prepare])
+
+    def _run(self, prepare: Callable[[], Callable[[], object]]) -> None:
+        with contextlib.suppress(PermissionError):  # so that no other process can hold it up
+            os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+        work = prepare()
+        while True:
+            began = time.monotonic()
+            time.sleep(PROBE_SECONDS)
+            work()
+            self._longest.value = max(self._longest.value, time.monotonic() - began - PROBE_SECONDS)
+
+    def take_ms(self) -> float:
+        """Return the longest time since the last call."""
+        longest, self._longest.value = self._longest.value, 0.0
+        return float(longest) * 1e3
+
+
+def _idling(processor: int) -> Callable[[], object]:
+    os.sched_setaffinity(0, {processor})
+    return object
+
+
+def _syncing(path: Path) -> Callable[[], object]:
+    file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DSYNC)
+    return partial(os.pwrite, file, bytes(4096), 0)
+
+
+@contextlib.contextmanager
+def probing(prepare: Callable[[], Callable[[], object]]) -> Iterator[Probe]:
+    """Run a probe that does not outlive the block."""
+    probe = Probe(prepare)
+    probe.process.start()
+    try:
+        yield probe
+    finally:
+        probe.process.kill()
+        probe.process.join()
+
+
+def count_durations(ours: Ours) -> Counter[tuple[str, float]]:
+    """Return how many turns and syncs of all nodes have taken at most so many seconds."""
+    counts: Counter[tuple[str, float]] = Counter()
+    for node in ours.cluster.nodes.values():
+        with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=10) as answer:
+            for name, bound, count in BUCKET.findall(answer.read().decode()):
+                counts[name, float(bound)] += int(float(count))
+    return counts
+
+
+def longest_ms(counts: Counter[tuple[str, float]], name: str) -> float:
+    """Return the least bound that all durations of a name keep."""
+    return 1e3 * min(
+        bound for one, bound in counts if one == name and counts[one, bound] == counts[one, math.inf]
+    )
+
+
+def measure(ours: Ours, processors: list[Probe], disk: Probe, options: argparse.Namespace) -> list[Verdict]:
+    """Run all periods, and print those with long waits."""
+    results, own = [], []
+    before = count_durations(ours)
+    for period in range(math.ceil(options.seconds / PERIOD_SECONDS)):
+        for probe in (*processors, disk):
+            probe.take_ms()
+        result = load_resp(ours.cluster.servers, "SET", CLIENTS, 1, PERIOD_SECONDS, rate=options.rate)
+        stood_ms, synced_ms = max(probe.take_ms() for probe in processors), disk.take_ms()
+        counts = count_durations(ours)
+        counts, before = counts - before, counts
+        results.append(result)
+        if max(stood_ms, synced_ms) < PAUSE_MS_MAX / 2:
+            own.append(result.maximum)
+        if result.maximum > options.shown_ms:
+            print(
+                f"at {period * PERIOD_SECONDS:3.0f} s a client waited {result.maximum:3.0f} ms. "
+                f"Probes: processor {stood_ms:3.0f} ms, sync {synced_ms:3.0f} ms. Nodes: turns within "
+                f"{longest_ms(counts, 'turn'):g} ms, syncs within {longest_ms(counts, 'wal_sync'):g} ms",
+                flush=True,
+            )
+    p50, p99 = (statistics.median(some) for some in zip(*[(r.p50, r.p99) for r in results], strict=True))
+    print(
+        f"{sum(r.operations for r in results):,} writes; in the median period p50 {p50:.1f} ms, p99 {p99:.1f}"
+    )
+    waits = {
+        "longest wait": max(result.maximum for result in results),
+        f"in the {len(own)} of {len(results)} periods without a pause of the probes": max(
+            own, default=math.nan
+        ),
+    }
+    return [
+        Verdict(name, f"{ms:.0f} ms", f"<= {PAUSE_MS_MAX:g} ms", ms <= PAUSE_MS_MAX)
+        for name, ms in waits.items()
+    ]
+
+
+def main() -> None:
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser.add_argument("--seconds", type=float, default=600)
+    parser.add_argument("--rate", type=int, default=5000, help="writes a second of all clients")
+    parser.add_argument("--round-trip", type=float, default=0, help="milliseconds of a network; needs root")
+    parser.add_argument("--shown-ms", type=float, default=40, help="print periods with a longer wait")
+    options = parser.parse_args()
+    leave_on_signals()
+    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name, contextlib.ExitStack() as stack:
+        print(*Machine.inspect(Path(name)).lines(), sep="\n")
+        processors = [stack.enter_context(probing(partial(_idling, one))) for one in os.sched_getaffinity(0)]
+        disk = stack.enter_context(probing(partial(_syncing, Path(name) / "probe")))
+        lan = stack.enter_context(Lan(options.round_trip)) if options.round_trip else None
+        ours = stack.enter_context(Ours(Path(name) / "ours", lan=lan))
+        print_verdicts(measure(ours, processors, disk, options))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (BenchError, BalsaError) as error:
+        sys.exit(f"pauses: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
