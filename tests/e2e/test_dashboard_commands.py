@@ -131,6 +131,18 @@ def test_keys_are_found_and_their_values_changed(enter, client):
     expect(cells).to_contain_text(["kind click"])
 
 
+def test_the_keys_are_sorted_by_name_or_size(enter, client):
+    client.mset({"a": "x" * 900, "b": "x", "c": "x" * 10_000})
+    page = enter("keys")
+    names = page.locator("#found a")
+    expect(names).to_have_text(["a", "b", "c"], timeout=SOON_MS)
+    page.get_by_role("button", name="Size").click()
+    expect(names).to_have_text(["c", "a", "b"])
+    expect(page.locator("#found [aria-sort]")).to_have_text("Size")
+    page.get_by_role("button", name="Key", exact=True).click()
+    expect(names).to_have_text(["a", "b", "c"])
+
+
 def test_what_users_have_written_stays_text(enter, client):
     client.set(EVIL, EVIL)
     client.hset(f"{EVIL}\n\u202e", EVIL, EVIL)

@@ -58,6 +58,11 @@ _READING: Final = Rights(
     (b"*",),
 )
 """What a dashboard may do that only reads."""
+_MEMBER_CHANGES: Final = (
+    b"RAFT ADD id peers clients".split(),
+    b"RAFT REPLACE old id peers clients".split(),
+    b"RAFT REMOVE id".split(),
+)
 
 _HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
 _T = TypeVar("_T")
@@ -166,9 +171,19 @@ class Console:
             "user": None if who is None else who[0].decode(errors="replace"),
             "login": self._access.asks,
             "reads_only": self._reads_only,
+            "member_changes": [] if who is None else self._member_changes(who),
             "problem": self.refuse_foreign(request),
         }
         return _json(msgspec.json.encode(told))
+
+    def _member_changes(self, who: Identity) -> list[str]:
+        """Return the changes of the members that the page offers a user."""
+        logins = self._access.logins
+        return [
+            argv[1].decode()
+            for argv in (() if self._reads_only else _MEMBER_CHANGES)
+            if logins is None or logins.accounts.refuse(who, argv) is None
+        ]
 
     async def _log_in(self, request: web.Request) -> web.Response:
         asked = await self._read(request, _Login, LOGIN_BYTES_MAX)

@@ -1,10 +1,12 @@
 // Members and what changes them, and a backup.
 
 import {byId, make} from "./dom.js";
+import {allow, card, offer} from "./members.js";
 
 const SILENT_MS = 2000;
 
 let latest = null, before = "";
+byId("cluster").append(card);
 
 const command = (text) => {
   const copy = make("button", "small", "Copy");
@@ -34,8 +36,12 @@ function show() {
   const backup = make("a", "button", "Download a backup");
   backup.href = "backup";
   backup.download = "";
-  byId("cluster").replaceChildren(
-    make("section", "card", make("h2", "", "Members"), make("table", "rows", make("thead", "", make("tr", "", ...["Node", "Role", "Client address", "Peer address"].map((head) => make("th", "", head)))), make("tbody", "", ...rows))),
+  offer(members, free);
+  // The form stays where it is, with the focus in it.
+  for (const other of [...byId("cluster").children]) if (other !== card) other.remove();
+  card.before(
+    make("section", "card", make("h2", "", "Members"), make("table", "rows", make("thead", "", make("tr", "", ...["Node", "Role", "Client address", "Peer address"].map((head) => make("th", "", head)))), make("tbody", "", ...rows))));
+  card.after(
     make("section", "card", make("h2", "", "Add a node"), make("p", "", "Start it on its own machine, with the cluster's secrets, and wait until it has the data:"),
       command(`balsadb serve --id ${free} --data-dir /var/lib/balsadb --listen HOST:${clients} --peer-listen HOST:${peers} --join ${own.client_address}`), change(`member add ${newcomer}`)),
     make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "Start the new node as above. One command puts it in the place of another, for example node " + lost.id + ":"),
@@ -44,7 +50,10 @@ function show() {
 }
 
 export const cluster = {
-  async open() { if (latest) show(); },
+  async open(_, session) {
+    allow(session.member_changes);
+    if (latest) show();
+  },
   told(status) {
     latest = status;
     if (!byId("cluster").hidden) show();

@@ -8,7 +8,7 @@ const FOUND_MIN = 100, SCAN_COUNT = 100, SEARCH_MS = 1500;
 const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
 export const NAMES = {zset: "sorted set"};
 
-let cursor = "0", found = new Map(), search = 0, built = false, editable = true;
+let cursor = "0", found = new Map(), search = 0, built = false, editable = true, bySize = false;
 
 /** Return the address of a key on this page. */
 export const addressOf = (key) => `#keys/${settings.database}/${encodeURIComponent(key)}`;
@@ -19,6 +19,19 @@ function option(value, label = value) {
   const one = make("option", "", label);
   one.value = value;
   return one;
+}
+/** Return the head of a column by which the keys that are listed can be sorted. */
+function sorter(text, style, sizes) {
+  const button = make("button", "sort", text), head = make("th", style, button);
+  const note = () => head.setAttribute("aria-sort", sizes ? "descending" : "ascending");
+  if (sizes === bySize) note();
+  button.addEventListener("click", () => {
+    bySize = sizes;
+    for (const other of head.parentNode.children) other.removeAttribute("aria-sort");
+    note();
+    show();
+  });
+  return head;
 }
 function build() {
   built = true;
@@ -35,7 +48,7 @@ function build() {
   filter.addEventListener("submit", (event) => { event.preventDefault(); find(); });
   type.addEventListener("change", find);
   database.addEventListener("change", () => { location.hash = `#keys/${database.value}`; });
-  const list = make("table", "rows", make("thead", "", make("tr", "", make("th", "", "Key"), make("th", "", "Type"), make("th", "number", "Size"), make("th", "number", "Expires"))), make("tbody"));
+  const list = make("table", "rows", make("thead", "", make("tr", "", sorter("Key", "", false), make("th", "", "Type"), sorter("Size", "number", true), make("th", "number", "Expires"))), make("tbody"));
   list.id = "found";
   const more = make("button", "", "Find more");
   more.id = "more";
@@ -97,7 +110,9 @@ async function describe(keys) {
 }
 
 function show() {
-  const rows = [...found].sort(([a], [b]) => a < b ? -1 : 1).map(([key, {type, ttl, size}]) => {
+  const weight = ({size}) => bySize && typeof size === "number" ? size : 0;
+  const described = [...found].filter(([, facts]) => facts);
+  const rows = described.sort(([a, ofA], [b, ofB]) => weight(ofB) - weight(ofA) || (a < b ? -1 : 1)).map(([key, {type, ttl, size}]) => {
     const link = make("a", "name", shown(key));
     link.href = addressOf(key);
     return make("tr", "", make("td", "", link), make("td", "", NAMES[type] || type),

@@ -1,0 +1,86 @@
+"""Members are added, replaced and removed at the dashboard, in a real browser."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+from playwright.sync_api import Page, expect
+
+from balsadb.testing import LocalCluster
+from e2e.browser import SOON_MS
+from e2e.test_dashboard_commands import PASSWORD, go
+from e2e.test_membership import status_of, voters, wait_until
+
+
+def submit(page: Page, change: str, agree: bool = True) -> str:
+    """Press the form's button, answer the question, and return it."""
+    asked = []
+    page.once("dialog", lambda box: (asked.append(box.message), box.accept() if agree else box.dismiss()))
+    page.get_by_role("button", name=change).click()
+    return asked[0]
+
+
+def name_newcomer(page: Page, node) -> None:
+    page.get_by_label("Id of the new node").fill(str(node.id))
+    page.get_by_label("Its peer address").fill(node.peer_address)
+    page.get_by_label("Its client address").fill(node.client_address)
+
+
+def prepare(cluster: LocalCluster, number: int):
+    """Return a new node that does not run, so that only the page can have added it."""
+    node = cluster.join(number, through=1)
+    cluster.kill(number)
+    assert number not in status_of(cluster, 1)["learners"]
+    return node
+
+
+def test_a_member_is_added_replaced_and_removed(opened):
+    with LocalCluster(nodes=1, settings={"request-timeout-ms": 2000}) as cluster:
+        page = opened(cluster.nodes[1])
+        go(page, "cluster")
+        said, change = page.locator("#cluster [role=status]"), page.get_by_label("Change", exact=True)
+        expect(page.get_by_label("Id of the new node")).to_have_value("2", timeout=SOON_MS)
+        name_newcomer(page, prepare(cluster, 2))
+        assert submit(page, "Add a node").startswith("Add node 2")
+        expect(said).to_contain_text("The change has begun", timeout=SOON_MS)
+        cluster.start(2)
+        wait_until(lambda: voters(cluster) == [1, 2], "node 2 does not vote")
+
+        change.select_option("REPLACE")
+        page.get_by_label("Node that leaves").select_option("2")
+        name_newcomer(page, prepare(cluster, 3))
+        assert submit(page, "Replace a node").startswith("Replace node 2 by node 3")
+        expect(said).to_contain_text("The change has begun", timeout=SOON_MS)
+        cluster.start(3)
+        wait_until(lambda: voters(cluster) == [1, 3], "node 3 has not replaced node 2")
+
+        change.select_option("REMOVE")
+        page.get_by_label("Node that leaves").select_option("3")
+        sent = sum(url.endswith("/commands") for url in page.asked)
+        assert "never be a member again" in submit(page, "Remove a node", agree=False)
+        submit(page, "Remove a node")
+        expect(said).to_have_text("Node 3 is removed.", timeout=SOON_MS)
+        assert sum(url.endswith("/commands") for url in page.asked) == sent + 1
+        assert voters(cluster) == [1]
+
+        page.get_by_label("Node that leaves").select_option("1")
+        submit(page, "Remove a node")
+        expect(page.locator("#cluster [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
+
+
+@pytest.mark.parametrize(
+    ("mode", "rights", "offered"),
+    [("yes", "+raft|add", ["Add a node"]), ("yes", "+@read", []), ("read-only", "+@all", [])],
+)
+def test_only_changes_that_are_allowed_are_offered(opened, mode, rights, offered):
+    with LocalCluster(nodes=1, password=PASSWORD, settings={"dashboard-commands": mode}) as cluster:
+        with redis.Redis.from_url(f"redis://{cluster.servers[0]}", password=PASSWORD) as client:
+            client.execute_command("ACL", "SETUSER", "ada", "on", ">secret", "~*", rights)
+        page = opened(cluster.nodes[1])
+        go(page, "cluster")
+        page.get_by_label("User").fill("ada")
+        page.get_by_label("Password").fill("secret")
+        page.get_by_role("button", name="Log in").click()
+        expect(page.locator("#cluster code").first).to_be_visible(timeout=SOON_MS)
+        expect(page.locator("#cluster form")).to_be_visible(visible=bool(offered))
+        expect(page.get_by_label("Change", exact=True).locator("option")).to_have_text(offered)
