@@ -461,7 +461,8 @@ def _without_uses(handler: Handler) -> Handler:
     """
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
-        return USES_NOT_COUNTED if len(argv) == 3 and argv[1].upper() == b"FREQ" else handler(space, argv)
+        reply = handler(space, argv)
+        return USES_NOT_COUNTED if reply == 0 and argv[1].upper() == b"FREQ" else reply
 
     return run
 

@@ -19,6 +19,7 @@ from balsadb.server.clients.settings import Settings
 from balsadb.server.clients.slow_log import SlowLog
 from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.clients.tracking import Tracking
+from balsadb.server.clients.uses import Uses
 from balsadb.server.observability.telemetry import CommandCounts
 
 CLUSTER_ID = "00112233445566778899aabbccddeeff"
@@ -43,6 +44,7 @@ class FakeListener:
             self.may_give,
             node.wall_us,
         )
+        self.uses = Uses()
         self.counts = CommandCounts()
         self.clients_max = 50
         self.sweeper = FakeSweeper()

@@ -414,6 +414,8 @@ class ClientConnection:
         group = self._sort(self._todo)
         if self._listener.monitors.clients:
             self._listener.monitors.tell(self.state, group, self._todo[: group.taken])
+        if self._listener.uses.counting and (group.answers or group.refusal is None):
+            self._listener.uses.count(group.database, self._todo[: group.taken])
         if group.taken == len(self._todo) or group.closing:
             self._todo = []
         else:

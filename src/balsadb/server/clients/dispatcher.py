@@ -56,6 +56,7 @@ _WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
 """Commands that may have a password with them."""
 _ONCE: Final = COMMANDS[b"ONCE"]
 _MEMORY: Final = COMMANDS[b"MEMORY"]
+_OBJECT: Final = COMMANDS[b"OBJECT"]
 _ENDING: Final = frozenset({b"QUIT", b"RESET"})
 """Commands that run at once inside of MULTI, too."""
 _COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
@@ -134,7 +135,7 @@ class Dispatcher:
                 transactions.refuse(group, refusal, argv)
             elif command.waits or (command is _ONCE and argv[4] in _WAITING):
                 self._wait(group, command, argv)
-            elif command is _MEMORY and word(argv[1]) in _OF_NODE:
+            elif command.subcommands and self._needs_node(command, argv):
                 self._local(group, command, argv)
             elif command.kind is _WRITE or command.kind is _READ:
                 group.take(command, argv)
@@ -155,6 +156,12 @@ class Dispatcher:
         if born or group.database:
             group.sign(user, born)
         return group
+
+    def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
+        """Tell whether a command of the state has a subcommand whose answer this node knows."""
+        if command is _OBJECT:
+            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.listener.uses.counting
+        return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _sort_subscribed(self, argv: list[bytes]) -> CommandGroup:
         """Sort a command of a client of RESP2 that listens: few are allowed, since their replies look
@@ -251,6 +258,10 @@ class Dispatcher:
             group.writes.append([b"CONFIG.EVENTS", events + kept])
             group.answers += 1
             group.then, group.ended = _as_it_is, True  # a CONFIG GET behind it must know
+        elif command is _OBJECT:
+            group.take(command, argv)  # the state knows whether the key is there
+            group.then = partial(self._view.listener.uses.answer, self._state.database, argv[2])
+            group.ended = True
         elif command.name == b"RANDOMKEY":
             # Chance comes from here: a state machine has none (rule S4).
             group.reads.append((len(group.writes), [b"RAFT.RANDOMKEY", urandom(8)]))

@@ -29,6 +29,7 @@ from balsadb.server.clients.slow_log import SlowLog
 from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.clients.sweeper import Sweeper
 from balsadb.server.clients.tracking import Tracking
+from balsadb.server.clients.uses import Uses
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.observability.telemetry import CommandCounts
 from balsadb.server.runtime.clock import Clock
@@ -107,6 +108,7 @@ class Listener:
         self.tracking = Tracking(self._push, self._find, self._may_see, self._replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_give, clock.wall_us)
+        self.uses = Uses()
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush

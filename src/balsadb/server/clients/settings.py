@@ -115,6 +115,7 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lazyfree-lazy-user-del": Choice(b"no"),
     b"lazyfree-lazy-user-flush": Choice(b"no"),
     # What it does when `maxmemory` is reached, which is never the case here.
+    # But an LFU policy switches `server.clients.uses` on.
     b"lfu-decay-time": Number(1, most=_INT_MAX),
     b"lfu-log-factor": Number(10, most=_INT_MAX),
     b"maxmemory-policy": Choice(b"noeviction", _POLICIES),

@@ -148,6 +148,8 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     values.pop(_EVENTS, None)  # the connection brings these into the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
+    if b"maxmemory-policy" in values:
+        view.listener.uses.choose(values[b"maxmemory-policy"])
     view.settings.update(values)
     return OK
 
