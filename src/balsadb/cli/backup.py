@@ -7,9 +7,11 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from http.client import HTTPConnection, HTTPException, HTTPSConnection, RemoteDisconnected
+from pathlib import Path
 from typing import Final, TypeAlias
 
 from balsadb.address import format_address, is_loopback, parse_address, parse_addresses
@@ -34,6 +36,7 @@ from balsadb.storage.backup import SUFFIX, BackupInfo, Summary, verify_backup, w
 from balsadb.storage.backup_places import find_place
 from balsadb.storage.bucket import is_in_bucket
 from balsadb.storage.files import OsFiles
+from balsadb.storage.moment import is_data_directory, write_moment
 from balsadb.storage.saved_backups import find_saved
 from balsadb.storage.state import StateStore
 from balsadb.storage.transfer import Incoming
@@ -123,7 +126,7 @@ def list_saved(path: str) -> None:
 
 
 def restore(path: str, settings: Mapping[str, object], config_file: str | None, at: str | None) -> None:
-    """Make the data directory of one node of a new cluster, of a file or the newest one in a directory."""
+    """Make the data directory of one node of a new cluster, of a backup or of a stopped node's data."""
     from balsadb.cli.alone import complete
     from balsadb.server.config import format_members, make_identity, read_config_file
     from balsadb.storage.restore import restore as run
@@ -131,14 +134,16 @@ def restore(path: str, settings: Mapping[str, object], config_file: str | None, 
     os.umask(0o077)
     if at is not None and not _has_several(path):
         raise UsageError(f"--at chooses among the backups in a directory or bucket, and {path} is none")
-    candidates = _candidates(path, at) if _has_several(path) else [path]
+    of_node = is_data_directory(path)
+    candidates = _candidates(path, at) if _has_several(path) and not of_node else [path]
     from_file = read_config_file(config_file) if config_file else {}
     given = {name: value for name, value in settings.items() if value is not None}
     identity = make_identity(complete({**from_file, **given}))
     text = format_members(identity.cluster)
     for path in candidates:
         try:
-            summary = run(OsFiles(), path, identity.data_dir, identity.id, text, list(identity.cluster))
+            with _moment_of(path, at, identity.data_dir) if of_node else nullcontext(path) as file:
+                summary = run(OsFiles(), file, identity.data_dir, identity.id, text, list(identity.cluster))
             break
         except DataError as error:
             if error.path != path or path == candidates[-1]:
@@ -151,10 +156,22 @@ def restore(path: str, settings: Mapping[str, object], config_file: str | None, 
         f"{info.log_time_ms % 1000:03} UTC. What was written later is not in it."
     )
     if others := [str(member) for member in identity.cluster if member != identity.id]:
+        same = "moment of this directory, or of a copy of it," if of_node else "file"
         say(
-            f"Restore the same file for node{'s' * (len(others) > 1)} {', '.join(others)}, then start all of "
-            "them with the same --cluster; the first start needs all of them."
+            f"Restore the same {same} for node{'s' * (len(others) > 1)} {', '.join(others)}, then start all "
+            "of them with the same --cluster; the first start needs all of them."
         )
+
+
+@contextmanager
+def _moment_of(directory: str, at: str | None, data_dir: str) -> Iterator[str]:
+    """Yield a temporary backup of what a stopped node had at a time, or at last."""
+    if Path(data_dir).resolve().is_relative_to(Path(directory).resolve()):
+        raise UsageError(f"{directory} is only read; restore into a directory outside of it")
+    with tempfile.TemporaryDirectory(prefix="balsadb-restore-") as work:
+        with tempfile.TemporaryDirectory(dir=work) as state:
+            write_moment(directory, None if at is None else _moment(at), f"{work}/backup", state)
+        yield f"{work}/backup"
 
 
 def _has_several(path: str) -> bool:
@@ -167,7 +184,7 @@ def _candidates(directory: str, at: str | None) -> list[str]:
     found = find_saved(directory)
     if not found:
         raise UsageError(f"there is no backup in {directory}")
-    until_ms = None if at is None else _time_ms(at)
+    until_ms = None if at is None else _moment(at)[-1]
     rows = [("made (UTC)", "entry", "keys", "cluster", "file")]
     for one in found:
         name = os.path.basename(one.path)
@@ -183,15 +200,19 @@ def _candidates(directory: str, at: str | None) -> list[str]:
     return chosen
 
 
-def _time_ms(text: str) -> int:
-    """Read a time; one without a zone is in UTC, as those in file names and in the list."""
+def _moment(text: str) -> range:
+    """Read a time as the milliseconds that it names: all of a second, unless it has a fraction.
+
+    One without a zone is in UTC, as those in file names and in the list.
+    """
     try:
         time_ = datetime.fromisoformat(text)
     except ValueError:
         raise UsageError(f"--at: {text!r} is not a time; write 2026-12-21T16:05, which is UTC") from None
     if time_.tzinfo is None:
         time_ = time_.replace(tzinfo=UTC)
-    return int(time_.timestamp() * 1000) + 999  # all of that second
+    first_ms = int(time_.replace(microsecond=0).timestamp()) * 1000 + time_.microsecond // 1000
+    return range(first_ms, first_ms + (1 if "." in text or time_.microsecond else 1000))
 
 
 def _show_time(time_ms: int) -> str:

@@ -335,7 +335,7 @@ def restore(
         typer.Option(
             metavar="TIME",
             envvar="BALSADB_AT",
-            help="Of a directory's backups the newest that is not younger, as 2026-12-21T16:05 in UTC.",
+            help="As 2026-12-21T16:05 in UTC: the newest backup up to then, or that moment of a node's data.",
         ),
     ] = None,
     only_list: Annotated[
@@ -346,7 +346,8 @@ def restore(
 
     Run it once for every node, each time with the same file, and then start all nodes. The new cluster gets
     an id of its own, and nodes of the old one are refused. Of a directory or bucket it shows all backups, and
-    takes the newest that is whole. It says of which moment the data is.
+    takes the newest that is whole. Of the data directory of a stopped node it takes any moment that the log
+    still reaches, and changes nothing there. It says of which moment the data is.
 
     \b
     balsadb restore monday.balsa --id 1 --data-dir /var/lib/balsadb \\
@@ -354,6 +355,7 @@ def restore(
     balsadb restore monday.balsa --config node-1.toml
     balsadb restore /mnt/backups --list
     balsadb restore /mnt/backups --at 2026-12-21T16:05 --config node-1.toml
+    balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config node-1.toml
     balsadb restore s3://backups/db --config node-1.toml
     """
     from balsadb.cli import backup as commands

@@ -88,10 +88,10 @@ def committed_machine(group: str, meta: Meta, current: Current | None) -> Iterat
         bookkeeping = None if store is None else store.bookkeeping
         directory = f"{group}/wal"
         index = LogIndex()
-        recovered = _replay(directory, meta.store_id, index)
+        recovered = replay_log(directory, meta.store_id, index)
         machine = StateMachine(first_members(meta, recovered), store, bookkeeping)
         first = machine.applied_index + 1
-        for entry in _entries(directory, index, first, recovered.hard_state.commit):
+        for entry in read_entries(directory, index, first, recovered.hard_state.commit):
             apply_entry(machine, entry)
         yield machine
 
@@ -109,7 +109,8 @@ def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
     return tuple(sorted({*newest.everyone(), *newest.removed}))
 
 
-def _replay(directory: str, store_id: bytes, index: LogIndex) -> Recovered:
+def replay_log(directory: str, store_id: bytes, index: LogIndex) -> Recovered:
+    """Read the log in `directory`, and note in `index` where its entries are."""
     replay = Replay(store_id, index)
     end = read_end(directory, store_id)
     names = segment_names(OsFiles(), directory)
@@ -125,7 +126,8 @@ def _replay(directory: str, store_id: bytes, index: LogIndex) -> Recovered:
     return recovered
 
 
-def _entries(directory: str, index: LogIndex, first: Index, last: Index) -> Iterator[Entry]:
+def read_entries(directory: str, index: LogIndex, first: Index, last: Index) -> Iterator[Entry]:
+    """Yield the entries from `first` to `last`. Raises DataError when one is not there."""
     while first <= last:
         extent = index.locate(first, last, READ_BYTES_MAX)
         if extent is None:
