@@ -214,6 +214,23 @@ def test_strings_come_over_up_to_the_limit_of_values(cluster, old, new):
     assert new.expiretime("longest") == old.expiretime("longest")
 
 
+def test_a_key_with_terminal_escapes_stays_text(cluster, old, new):
+    evil = "\x1b[2J\x07\x9b\r"
+    old.set(f"short{evil}", "1")
+    old.hset("hash", f"field{evil}", f"value{evil}")
+    old.set(f"long{evil}", bytes(8 * 1024 * 1024 + 1))
+    imported = subprocess.run(command(cluster, old), capture_output=True, timeout=PATIENCE_SECONDS)
+    new.set("last", "1")  # by which the disk learns that the entries before are committed
+    inspect = [sys.executable, "-m", "balsadb", "inspect", cluster.nodes[1].data_dir]
+    for output, shown in (
+        (imported.stdout + imported.stderr, "not copied: long?[2J???: "),
+        (subprocess.check_output([*inspect, "--keys"]), r"short\x1b[2J\x07"),
+        (subprocess.check_output([*inspect, "--get", "hash"]), r"value\x1b[2J\x07"),
+    ):
+        assert shown in output.decode()
+        assert not set(evil) & set(output.decode()) - set("[2J")
+
+
 @pytest.mark.parametrize("sliced", [False, True])
 def test_files_of_redis_are_read_and_written(cluster, old, new, tmp_path, monkeypatch, sliced):
     """A file that Redis has saved comes here, and one that is written here can be loaded by Redis."""

@@ -7,6 +7,7 @@ import pty
 import subprocess
 import sys
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -100,9 +101,9 @@ def test_a_user_with_few_rights_has_a_shell(cluster, tmp_path):
 class Terminal:
     """A shell at a terminal."""
 
-    def __init__(self, cluster, history):
+    def __init__(self, cluster, history, kind="dumb"):
         ours, theirs = pty.openpty()
-        environment = os.environ | {"TERM": "dumb", "BALSADB_HISTORY": str(history)}
+        environment = os.environ | {"TERM": kind, "BALSADB_HISTORY": str(history)}
         self.shell = start(cluster, stdin=theirs, stdout=theirs, stderr=theirs, env=environment)
         os.close(theirs)
         os.set_blocking(ours, False)
@@ -124,10 +125,30 @@ class Terminal:
                 time.sleep(0.02)
 
     def close(self):
-        os.write(self._file, b"\x04")
-        status = self.shell.wait(PATIENCE_SECONDS)
+        """Press Ctrl-D until the shell ends: one is lost that comes before the prompt reads single keys."""
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while self.shell.poll() is None and time.monotonic() < deadline:
+            with suppress(OSError):  # it has just ended
+                os.write(self._file, b"\x04")
+            time.sleep(0.2)
+        self.shell.kill()
         os.close(self._file)
-        return status
+        return self.shell.wait()
+
+
+def test_watched_values_are_shown_anew_when_they_change(cluster, tmp_path):
+    terminal = Terminal(cluster, tmp_path / "history", "xterm")
+    try:
+        terminal.wait("\x1b[6n")  # the line below the prompt is drawn when the cursor's row is known
+        terminal.type("\x1b[2;1R", "Ctrl-D")
+        with BlockingClerk(cluster.servers) as clerk:
+            clerk.put("seen", "first")
+            terminal.type("WATCH seen\r", "\x1b[6n")
+            terminal.type("\x1b[4;1R", "first")
+            clerk.put("seen", "LATER")
+            terminal.wait("LATER")
+    finally:
+        terminal.close()
 
 
 def test_a_prompt_outlives_the_leader(cluster, tmp_path):
