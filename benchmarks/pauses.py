@@ -32,7 +32,6 @@ from loads import load_resp
 from report import Verdict, print_verdicts
 from systems import Ours
 
-CLIENTS = 64
 PERIOD_SECONDS = 5.0
 PAUSE_MS_MAX = 50.0
 PROBE_SECONDS = 0.005
@@ -108,7 +107,7 @@ def measure(ours: Ours, processors: list[Probe], disk: Probe, options: argparse.
     for period in range(math.ceil(options.seconds / PERIOD_SECONDS)):
         for probe in (*processors, disk):
             probe.take_ms()
-        result = load_resp(ours.cluster.servers, "SET", CLIENTS, 1, PERIOD_SECONDS, rate=options.rate)
+        result = load_resp(ours.cluster.servers, "SET", options.clients, 1, PERIOD_SECONDS, rate=options.rate)
         stood_ms, synced_ms = max(probe.take_ms() for probe in processors), disk.take_ms()
         counts = count_durations(ours)
         counts, before = counts - before, counts
@@ -143,6 +142,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--seconds", type=float, default=600)
     parser.add_argument("--rate", type=int, default=5000, help="writes a second of all clients")
+    parser.add_argument("--clients", type=int, default=64, help="a write waits until one of them is free")
     parser.add_argument("--round-trip", type=float, default=0, help="milliseconds of a network; needs root")
     parser.add_argument("--shown-ms", type=float, default=40, help="print periods with a longer wait")
     options = parser.parse_args()

@@ -1,8 +1,9 @@
 """A backup of a past moment, made of the data directory of a stopped node.
 
-The state on disk is that of the newest cut, and the log has what came after it. So every moment can be had
-from that cut up to the last entry that the node knows to be committed; earlier ones only while the log
-still begins with the first entry. The entries are applied to a copy of the state; the directory is only read.
+The state on disk is that of the newest checkpoint, and the log has what came after it. So every moment can be
+had from that checkpoint up to the last entry that the node knows to be committed; earlier ones only while the
+log still begins with the first entry. The entries are applied to a copy of the state; the directory is only
+read.
 """
 
 from __future__ import annotations
@@ -92,11 +93,11 @@ def _show(time_ms: Millis) -> str:
 
 
 def _write_changes(machine: StateMachine, state: StateStore) -> None:
-    """Write all that the entries have changed, in one cut."""
-    cut = machine.freeze()
-    while keys := machine.store.uncounted(cut):
-        machine.store.counted(cut, keys, state.count_present(keys))
+    """Write all that the entries have changed, in one checkpoint."""
+    checkpoint = machine.freeze()
+    while keys := machine.store.uncounted(checkpoint):
+        machine.store.counted(checkpoint, keys, state.count_present(keys))
     batch = state.batch()
-    for _ in cut.build(batch):
+    for _ in checkpoint.build(batch):
         pass
     state.write(batch)

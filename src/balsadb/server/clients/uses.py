@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from balsadb.kv.command_record import ONCE_WORDS
 from balsadb.kv.key_specs import key_places
-from balsadb.kv.note import ONCE_WORDS
 from balsadb.kv.refusals import USES_NOT_COUNTED
 from balsadb.kv.reply import Reply
 from balsadb.kv.table import lookup

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from balsadb.server.clients.slow_log import SlowLog
     from balsadb.server.clients.subscriptions import Subscriptions
     from balsadb.server.clients.tracking import Tracking
+    from balsadb.server.clients.uses import Uses
     from balsadb.server.observability.telemetry import CommandCounts
 
 
@@ -115,6 +116,7 @@ class ClientPort(Protocol):
     monitors: Monitors
     pause: Pause
     slow_log: SlowLog
+    uses: Uses
 
     @property
     def sweeper(self) -> IdleLimit: ...
