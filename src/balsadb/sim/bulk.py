@@ -19,10 +19,14 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.visitor import Visitor
 
-SIZES: Final = (3, 3, 30, 30, 100, 300, EXPIRED_PER_ENTRY_MAX + 50)
-"""Keys of a command or a transaction. The most are more than one entry removes when they are due."""
+SIZES: Final = (3, 3, 30, 30, 100, 300)
+"""Keys of a command or a transaction."""
+BURST: Final = EXPIRED_PER_ENTRY_MAX + 50
+"""Keys that expire together: more than one entry removes."""
+BURSTS: Final = 0.12
+"""Probability that a write is such a one."""
 TTLS_MS: Final = (b"80", b"200", b"5000")
-WATCHED_MAX: Final = 12
+WATCHED: Final = (1, 8)
 """Transactions that rest on one WATCH, unless the key changes before."""
 
 
@@ -51,7 +55,8 @@ class BulkClient(Visitor):
             return self._next.popleft()
         rng = self._rng
         first, dice = rng.choice((0, 0, 200)), rng.random()
-        keys = [b"bulk:%04d" % number for number in range(first, first + rng.choice(SIZES))]
+        size = BURST if dice > 1 - BURSTS else rng.choice(SIZES)
+        keys = [b"bulk:%04d" % number for number in range(first, first + size)]
         self._serial += 1
         value = b"%d.%d" % (self.number, self._serial)
         self._key = keys[-1]
@@ -62,6 +67,8 @@ class BulkClient(Visitor):
         if dice < 0.5:
             return self._write([[b"MSET", *[word for key in keys for word in (key, value)]]])
         options = [b"PX", rng.choice(TTLS_MS)] if rng.random() < 0.7 else []
+        if size == BURST:
+            options = [b"PX", TTLS_MS[0]]
         commands = [[b"SET", key, value, *options] for key in keys]
         if dice < 0.65:
             commands.insert(rng.randrange(len(commands) + 1), [b"FLUSHALL"])
@@ -77,7 +84,7 @@ class BulkClient(Visitor):
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):
                 self._seen = replies[1]
                 commands = [[EXEC, b"1", self._key, version], [b"GET", self._key]]
-                self._next += [self._write(commands) for _ in range(self._rng.randint(1, WATCHED_MAX))]
+                self._next += [self._write(commands) for _ in range(self._rng.choice(WATCHED))]
         elif request.commands[-1][0] == b"GET":
             if not isinstance(found := replies[0], list):
                 self._next.clear()
