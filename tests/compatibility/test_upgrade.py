@@ -56,6 +56,10 @@ def release(tmp_path_factory) -> Path:
     return target / "src"
 
 
+def serve_of(release: Path) -> list[str]:
+    return ["env", f"PYTHONPATH={release}", sys.executable, "-P", "-m", "balsadb.cli.serve"]
+
+
 def ask(cluster: LocalCluster, node: int, command: str):
     with closing(Connection(cluster.nodes[node].client_address)) as connection:
         return connection.call(*command.encode().split())
@@ -145,9 +149,8 @@ async def play(older: LocalCluster, newer: LocalCluster) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(120 + 12 * SECONDS)
 def test_a_cluster_is_upgraded_node_by_node_while_clients_write(release, tmp_path):
-    command = ["env", f"PYTHONPATH={release}", sys.executable, "-P", "-m", "balsadb.cli.serve"]
     with (
-        LocalCluster(directory=tmp_path, command=command) as older,
+        LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
         closing(LocalCluster(directory=tmp_path)) as newer,
     ):
         assert "unknown command" in str(ask(older, 1, "HSET hash field value"))
@@ -155,3 +158,26 @@ def test_a_cluster_is_upgraded_node_by_node_while_clients_write(release, tmp_pat
         index, digest = ask(newer, 1, "RAFT DIGEST")
         for node in (2, 3):
             assert ask(newer, node, f"RAFT DIGEST {index}") == [index, digest]
+
+
+@pytest.mark.slow
+def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_path):
+    """Until all members are upgraded, a node can go back with its log and its state."""
+    with (
+        LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
+        closing(LocalCluster(directory=tmp_path)) as newer,
+    ):
+        older.stop(1)
+        newer.start(1)
+        newer.wait_ready()
+        assert ask(newer, 1, "SET state 1 EX 3600") == b"OK"
+        assert ask(newer, 1, "RAFT SNAPSHOT") == b"OK"
+        tables = newer.nodes[1].data_dir / "group-0/state"
+        wait_until(lambda: any(tables.rglob("*.sst")), 30, "it has written its state")
+        assert ask(newer, 1, "SET log 2") == b"OK"
+        newer.stop(1)
+        older.start(1)
+        older.wait_ready()
+        assert ask(older, 1, "MGET state log") == [b"1", b"2"]
+        index, digest = ask(older, 2, "RAFT DIGEST")
+        assert ask(older, 1, f"RAFT DIGEST {index}") == [index, digest]
