@@ -125,3 +125,10 @@ def test_the_memory_of_a_flushed_collection_comes_back_in_small_steps() -> None:
         steps.append(before - store.discarded.keys)
     assert sum(steps) > MANY // LEAF_ITEMS
     assert max(steps) <= SLICE_KEYS // PAGE_WORK + 1
+
+
+def test_a_page_that_transactions_change_again_and_again_counts_once_towards_a_checkpoint() -> None:
+    machine, _ = opened("list", 40)
+    commands = [[b"EXEC", b"2"], [b"RPOP", b"key"], [b"LPUSH", b"key", VALUE]] * 100
+    assert machine.apply_commands(2, 1, 2, encode_batch(1, 1, 2, commands)).replies == [[VALUE, 40]] * 100
+    assert machine.changed_bytes < 2 * NODE_BYTES

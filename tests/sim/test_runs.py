@@ -1,6 +1,7 @@
 """One seed decides everything, and a run's end says what was wrong."""
 
 import os
+import random
 import subprocess
 import sys
 
@@ -11,7 +12,9 @@ from balsadb.cli.main import app
 from balsadb.sim import runs
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan
+from balsadb.sim.loop import ProcessLoop
 from balsadb.sim.runs import Kind, describe, run_many, run_seed
+from balsadb.sim.scheduler import Scheduler
 from balsadb.sim.world import World
 
 BUSY = FaultPlan(nodes=3, loss=0.05, crashes=60.0, coups=60.0, clock_jumps=60.0, small_caches=True)
@@ -93,3 +96,18 @@ def test_the_worst_of_many_outcomes_is_the_status(monkeypatch):
 )
 def test_a_line_that_makes_no_sense_is_refused(line):
     assert CliRunner().invoke(app, line).exception is not None
+
+
+def test_a_killed_process_orders_no_more_work_from_its_threads():
+    scheduler = Scheduler()
+    loop = ProcessLoop(scheduler, random.Random(1), lambda _: None)
+
+    async def work() -> None:
+        try:
+            await loop.create_future()
+        finally:
+            loop.run_in_executor(None, print)
+
+    loop.create_task(work())
+    scheduler.run(1_000_000)
+    assert loop.kill() == []
