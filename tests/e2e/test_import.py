@@ -7,13 +7,15 @@ import signal
 import subprocess
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 import redis as redis_py
 
+from balsadb import BlockingClerk
 from balsadb.cli.contact import Contact
 from balsadb.cli.migration import copying, files, importing, slices
+from balsadb.cli.migration.source import Source
 from balsadb.errors import DataError, UsageError
 from balsadb.testing import LocalCluster
 from real_redis import real_redis
@@ -218,12 +220,12 @@ def test_a_key_with_terminal_escapes_stays_text(cluster, old, new):
     evil = "\x1b[2J\x07\x9b\r"
     old.set(f"short{evil}", "1")
     old.hset("hash", f"field{evil}", f"value{evil}")
-    old.set(f"long{evil}", bytes(8 * 1024 * 1024 + 1))
+    old.set(f"long{evil}\n", bytes(8 * 1024 * 1024 + 1))
     imported = subprocess.run(command(cluster, old), capture_output=True, timeout=PATIENCE_SECONDS)
     new.set("last", "1")  # by which the disk learns that the entries before are committed
     inspect = [sys.executable, "-m", "balsadb", "inspect", cluster.nodes[1].data_dir]
     for output, shown in (
-        (imported.stdout + imported.stderr, "not copied: long?[2J???: "),
+        (imported.stdout + imported.stderr, "not copied: long?[2J????: "),
         (subprocess.check_output([*inspect, "--keys"]), r"short\x1b[2J\x07"),
         (subprocess.check_output([*inspect, "--get", "hash"]), r"value\x1b[2J\x07"),
     ):
@@ -271,3 +273,105 @@ def test_a_damaged_file_is_named_and_so_is_one_of_something_else(cluster, old, n
     path.write_bytes(b"PK something else")
     with pytest.raises(UsageError, match="is not a file of Redis"):
         files.import_file(str(path), Contact(cluster.servers[0]), 10.0, False)
+
+
+def test_a_long_pass_keeps_up_with_changes(cluster, old, new, monkeypatch):
+    """More keys change during the copy than are remembered, and yet no change is missed."""
+    monkeypatch.setattr(importing, "PASSED_GROUPS", 1)
+    monkeypatch.setattr("balsadb.cli.migration.following.CHANGED_MAX", 300)
+    old.mset({f"key {number}": "old" for number in range(3_000)})
+    numbers, copy = iter(range(3_000)), copying.Copier.copy
+
+    def copy_and_change(copier, keys):
+        outcome = copy(copier, keys)
+        old.mset({f"key {next(numbers)}": "new" for _ in range(200)})
+        return outcome
+
+    monkeypatch.setattr(copying.Copier, "copy", copy_and_change)
+    with closing(importing.Importer(Source(url_of(old)), Contact(cluster.servers[0]), 10.0)) as importer:
+        assert importer.follow() == ""
+        importer.copy(importing.show_progress(), is_new=True)
+        assert not importer.has_gap()
+    keys = old.keys()
+    assert old.mget(keys).count(b"new") > 1_000
+    assert new.mget(keys) == old.mget(keys)
+
+
+def test_a_key_that_goes_here_after_it_was_copied_is_copied_again(cluster, old, new, monkeypatch):
+    old.mset({"stays": "1", "goes": "1"})
+    compare = importing.Importer.compare
+
+    def delete_and_compare(importer, progress):
+        new.delete("goes")
+        return compare(importer, progress)
+
+    monkeypatch.setattr(importing.Importer, "compare", delete_and_compare)
+    assert importing.import_(url_of(old), Contact(cluster.servers[0]), 10.0, False, False)
+    assert sorted(new.keys()) == [b"goes", b"stays"]
+
+
+@pytest.mark.parametrize("step", ["compare", "catch_up_groups"])
+def test_a_change_whose_event_is_lost_is_copied_or_told(cluster, old, new, monkeypatch, capsys, step):
+    """After the comparison of a key there is another one; at the very end the import says what may be."""
+    old.mset({"flushed": "1", "changed": "old"})
+    done, original = [], getattr(importing.Importer, step)
+
+    def then_change(*arguments):
+        found = original(*arguments)
+        if not done:
+            done.append(old.pipeline().flushdb().set("changed", "new").execute())
+        return found
+
+    monkeypatch.setattr(importing.Importer, step, then_change)
+    is_same = importing.import_(url_of(old), Contact(cluster.servers[0]), 10.0, False, False)
+    assert is_same == (step == "compare") == (new.keys() == [b"changed"])
+    assert ("may be missing" in capsys.readouterr().out) != is_same
+
+
+def test_a_comparison_ends_although_new_keys_come_ahead_of_it(cluster, old, new, monkeypatch):
+    monkeypatch.setattr(importing, "PASSED_GROUPS", 1)
+    monkeypatch.setattr(importing, "SCANNED", 5)
+    numbers = iter(range(1_000))
+    old.mset({f"{next(numbers):04}": "1" for _ in range(10)})
+    catch_up = importing.Importer.catch_up
+
+    def write_and_catch_up(importer):
+        old.mset({f"{next(numbers):04}": "1" for _ in range(10)})
+        return catch_up(importer)
+
+    monkeypatch.setattr(importing.Importer, "catch_up", write_and_catch_up)
+    with closing(importing.Importer(Source(url_of(old)), Contact(cluster.servers[0]), 10.0)) as importer:
+        assert importer.follow() == ""
+        importer.copy(importing.show_progress(), is_new=True)
+        importer.compare(importing.show_progress())
+    assert old.dbsize() < 500
+
+
+def test_large_values_differ_by_deadlines_of_fields_and_by_owners_of_entries(cluster, new):
+    one, other = (BlockingClerk(cluster.servers, db=number) for number in (1, 2))
+    with one, other:
+        for clerk in one, other:
+            clerk.execute("HSET", "hash", "field", "1")
+            clerk.execute("XADD", "stream", "1-1", "field", "1")
+            clerk.execute("XGROUP", "CREATE", "stream", "group", "0")
+            clerk.execute("XGROUP", "CREATECONSUMER", "stream", "group", "second")
+            clerk.execute("XREADGROUP", "GROUP", "group", "first", "STREAMS", "stream", ">")
+        for kind, change in (
+            ("hash", "HEXPIRE hash 900 FIELDS 1 field"),
+            ("stream", "XCLAIM stream group second 0 1-1"),
+        ):
+            assert slices.is_equal(kind, one.execute, other.execute, kind.encode())
+            one.execute(*change.split())
+            assert not slices.is_equal(kind, one.execute, other.execute, kind.encode())
+
+
+def test_functions_that_are_refused_and_databases_that_are_left_are_named(cluster, old, new):
+    library = "#!lua name={}\nredis.register_function('same', function() return 1 end)"
+    old.function_load(library.format("theirs"))
+    new.function_load(library.format("ours"))
+    redis_py.Redis(port=port_of(new), db=5).set("ours", "1")
+    done = run(cluster, old)
+    new.function_flush()
+    assert done.returncode == 1
+    assert "not copied: the functions: ERR Function same already exists" in done.stderr
+    assert "Database 5 has keys here and none in the Redis" in done.stdout

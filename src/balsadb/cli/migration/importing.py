@@ -15,7 +15,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -26,9 +26,11 @@ from balsadb.cli.migration.copying import Copier, Outcome
 from balsadb.cli.migration.following import Follower
 from balsadb.cli.migration.source import SCANNED, Source
 from balsadb.cli.output import say
+from balsadb.client.ask import parse_info
 from balsadb.client.blocking import BlockingClerk
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.databases import DATABASES
+from balsadb.printable import printable
 
 if TYPE_CHECKING:
     from rich.progress import Progress
@@ -47,6 +49,8 @@ FEW: Final = 1_000
 """So few changed keys end these rounds."""
 STREAMS_MAX: Final = 100_000
 """Streams with consumer groups that are remembered. With more a switch-over compares everything."""
+NO_FUNCTIONS_BYTES: Final = 10
+"""A dump without functions has only a version and a checksum."""
 SHOWN: Final = 10
 PAUSE_SECONDS: Final = 0.5
 
@@ -112,8 +116,9 @@ class Importer:
         return self._pass(progress, "compared", self._scan_here, Copier.sync)
 
     def may_lack_keys(self) -> bool:
-        """Tell whether the Redis may have keys that no pass has seen and no event has named."""
-        return self.misses_changes() or self._source.is_replica()  # one that loads anew publishes no events
+        """Tell whether the Redis may have keys or values that no pass has seen and no event has named."""
+        # A replica that loads its master's data anew publishes no events.
+        return self.has_gap() or self.is_blind or self._source.is_replica()
 
     def has_fewer_keys(self) -> bool:
         """Tell whether a database has fewer keys here than there."""
@@ -136,21 +141,41 @@ class Importer:
             for number in range(DATABASES)
         )
 
-    def misses_changes(self) -> bool:
-        """Tell whether changes since `forget_gap` may be unknown, so that only a comparison finds them."""
-        self._has_gap |= self._follower is None or self._follower.take_gap()
-        return self._has_gap or len(self._streams) >= STREAMS_MAX
+    @property
+    def is_blind(self) -> bool:
+        """Tell whether only a comparison finds some changes, however well the connection holds."""
+        return self._follower is None or len(self._streams) >= STREAMS_MAX
+
+    def has_gap(self) -> bool:
+        """Tell whether events since `forget_gap` may be lost."""
+        self._has_gap |= self._follower is not None and self._follower.take_gap()
+        return self._has_gap
 
     def forget_gap(self) -> None:
         """Note that a comparison of everything begins."""
-        self.misses_changes()
+        self.has_gap()
         self._has_gap = False
 
-    def copy_functions(self) -> None:
-        """Copy the libraries of functions, if the Redis knows some."""
-        with suppress(CommandError):
-            if payload := self._source.ask("FUNCTION", "DUMP"):
-                self._clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
+    def databases_only_here(self) -> list[int]:
+        """Return those with keys here that the Redis did not have during this import."""
+        here = {
+            int(name.removeprefix("db")) for name in parse_info(self._clerk(0).execute("INFO", "keyspace"))
+        }
+        return sorted(here - self._seen)
+
+    def copy_functions(self) -> str:
+        """Copy the libraries of functions, if the Redis knows some; return why that can't be, or nothing."""
+        try:
+            payload = self._source.ask("FUNCTION", "DUMP")
+        except CommandError:
+            return ""  # before Redis 7.0
+        if len(payload) <= NO_FUNCTIONS_BYTES:
+            return ""
+        try:
+            self._clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
+        except CommandError as error:
+            return str(error)
+        return ""
 
     def close(self) -> None:
         """End all connections, and leave the settings of the Redis as they were."""
@@ -173,11 +198,14 @@ class Importer:
         differed = 0
         for number in sorted(self._seen):
             groups = scan(number)
-            for first in groups:
+            for rounds, first in enumerate(groups):
                 differed += self._sync(
                     number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
                 )
-                self.catch_up()  # while no group is under way, whose older values would overwrite these
+                # No group is under way, whose older values would overwrite these. Past the keys that there
+                # were, a scan here would go on for ever through those that are brought for it.
+                if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
+                    self.catch_up()
         return differed
 
     def _scan_there(self, database: int) -> Iterator[list[bytes]]:
@@ -256,9 +284,9 @@ def import_(url: str, contact: Contact, seconds: float, goes_on: bool, follows: 
                 _follow(importer)
                 if importer.may_lack_keys():
                     differed = _compare(importer, progress)
-            importer.copy_functions()
+            refusal = importer.copy_functions()
             differed += _finish(importer)
-        return _conclude(importer, source, differed)
+        return _conclude(importer, source, differed, refusal)
     except KeyboardInterrupt:
         say("Interrupted. The same command with --continue goes on.", error=True)
         raise
@@ -299,12 +327,12 @@ def _compare(importer: Importer, progress: Progress) -> int:
     for _ in range(COMPARISONS_MAX):
         searches = importer.may_lack_keys()
         importer.forget_gap()
-        differed = importer.compare(progress)
+        differed = importer.copy(progress) if searches else 0
+        differed += importer.compare(progress)
         _catch_up(importer)
-        searches = searches or importer.has_fewer_keys()
-        if searches:
-            differed += importer.copy(progress)
-        if not importer.misses_changes() or (searches and not differed):
+        if not searches and importer.has_fewer_keys():
+            importer.copy(progress)
+        if not importer.has_gap() and (not importer.is_blind or (searches and not differed)):
             return 0
     return differed
 
@@ -320,19 +348,26 @@ def _finish(importer: Importer) -> int:
     return changed
 
 
-def _conclude(importer: Importer, source: Source, differed: int) -> bool:
-    """Say how it ended."""
+def _conclude(importer: Importer, source: Source, differed: int, refusal: str) -> bool:
+    """Say how it ended; `refusal` is why functions could not be copied."""
+    for number in importer.databases_only_here():
+        say(f"Database {number} has keys here and none in the Redis; it is left as it is.")
+    if refusal:
+        say(f"not copied: the functions: {refusal}", error=True)
     keys = sum(source.databases().values())
     for (_, key), reason in list(importer.failed.items())[:SHOWN]:
-        say(f"not copied: {key.decode(errors='backslashreplace')}: {reason}", error=True)
+        say(printable(f"not copied: {key.decode(errors='backslashreplace')}: {reason}"), error=True)
     if importer.failed:
         say(f"{len(importer.failed):,} of {keys:,} keys can't be the same here.", error=True)
         return False
     if differed:
         say(f"{keys:,} keys are here. Clients still change them in the Redis: {differed:,} just now.")
         return False
+    if importer.has_gap():
+        say(f"{keys:,} keys are here, but the last changes may be missing. --continue compares them again.")
+        return False
     say(f"All {keys:,} keys are the same in {source.name} and here.")
-    return True
+    return not refusal
 
 
 def show_progress() -> Progress:

@@ -113,6 +113,8 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         question, expected = how.look(key, found, at)
         if not _is_same(kind, here(*question), expected):
             return False
+        if kind == "hash" and _deadlines(there, key, found[::2]) != _deadlines(here, key, found[::2]):
+            return False
         at += len(found)
     return kind != "stream" or _groups(there, key) == _groups(here, key)
 
@@ -271,6 +273,8 @@ def _named(flat: Any) -> dict[bytes, Any]:
 
 
 def _groups(ask: Ask, key: bytes) -> list[tuple[Any, ...]]:
-    names = (b"name", b"last-delivered-id", b"pending", b"consumers")
-    groups = [_named(group) for group in ask("XINFO", "GROUPS", key)]
-    return sorted(tuple(group[name] for name in names) for group in groups)
+    """Return of each group how far it has read, and which consumer has which entries."""
+    return sorted(
+        (group.name, group.delivered, sorted((one.name, one.pending) for one in group.consumers))
+        for group in _read_stream([], ask, key).groups
+    )
