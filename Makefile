@@ -118,7 +118,7 @@ test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python -m pytest -q -n auto -m 'not alone' tests/raft/test_safety.py \
 		tests/kv/test_determinism.py tests/deploy/test_native.py \
 		tests/e2e/test_real_clients.py tests/e2e/test_failures.py tests/e2e/test_restarts.py \
-		tests/e2e/test_hostile_input.py
+		tests/e2e/test_hostile_input.py tests/e2e/test_backup.py tests/e2e/test_users.py
 	$(NATIVE)/bin/python -m pytest -q -m alone tests/e2e/test_hostile_input.py
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),300) $(if $(SEED),--seed $(SEED))
 

@@ -48,7 +48,6 @@ class Server:
         """Answer the oldest question, as the listener does at the end of a turn."""
         request = self.requests.pop(0)
         request.replies = [reply]
-        request.order.owner.marked = True
         request.order.owner.flush()
 
     @property

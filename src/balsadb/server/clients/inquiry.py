@@ -10,17 +10,13 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 
 class Inquiry:
-    """Waits until what this node has applied is at least as new as the question (rule R1).
+    """Waits until what this node has applied is at least as new as the question (rule R1)."""
 
-    To the listener it is the connection whose request it is, of a client that has gone: it has no place.
-    """
-
-    transport: Final = None
     state: Final = None
+    """It is no client."""
 
     def __init__(self, done: Callable[[Refusal | None], None]) -> None:
         self._done = done
-        self.marked = False
         self.request = Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0)
 
     def flush(self) -> None:
@@ -28,6 +24,3 @@ class Inquiry:
         assert self.request.replies is not None
         reply = self.request.replies[0]
         self._done(reply if isinstance(reply, Refusal) else None)
-
-    def drop(self) -> None:
-        """Do nothing: there is no client to close."""

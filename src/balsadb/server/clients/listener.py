@@ -91,6 +91,8 @@ class Listener:
         self.sweeper: Sweeper = Sweeper(
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
+        self._inquiries: list[Inquiry] = []
+        """Questions of the node itself that this turn has answered."""
         self._marked: list[ClientConnection] = []
         self._time_due = True
         """Whether the next request has to tell the replica the time."""
@@ -364,10 +366,12 @@ class Listener:
         if self.tracking.clients:
             self.tracking.remember(requests)
         for request in requests:
-            connection: ClientConnection = request.order.owner
-            if not connection.marked:
-                connection.marked = True
-                marked.append(connection)
+            owner = request.order.owner
+            if not isinstance(owner, ClientConnection):
+                self._inquiries.append(owner)
+            elif not owner.marked:
+                owner.marked = True
+                marked.append(owner)
 
     def flush(self) -> None:
         """Write every reply that is ready: one write per connection and turn. Then let waiting clients go
@@ -377,6 +381,8 @@ class Listener:
             self.slow_log.look()  # of clients of other nodes
         if self.pause.active and self.pause.is_over:
             self.resume()
+        while self._inquiries:
+            self._inquiries.pop(0).flush()
         marked, self._marked = self._marked, []
         self.sweeper.lively.update(marked)
         for connection in marked:
