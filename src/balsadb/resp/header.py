@@ -7,8 +7,6 @@ from typing import Final
 
 HEADERS: Final = [b"$%d" % length for length in range(8192 + 1)]
 """The header line of a bulk string, by its length. For longer strings copying dominates any parsing."""
-LENGTHS: Final = {header: length for length, header in enumerate(HEADERS)}
-"""The same the other way round."""
 
 CRLF_BYTES: Final = 2
 """Bytes of a line end."""

@@ -1,20 +1,16 @@
 """Commands in: bytes of a client connection become argument lists.
 
-Two ways lead through a piece of input, and they agree by construction.
+Two ways lead through a piece of input.
 
-* **The fast way** cuts the piece at every CRLF in one C call. At a command boundary the lines must then read
-  `*3`, `$3`, `SET`, `$5`, `hello`, ...: a count that is in a table, and before each argument exactly the
-  header that an argument of its length has. Where that holds, the lines *are* the command; there is nothing
-  else the bytes could mean. Where it does not (an argument that contains CRLF, an inline command, a large
-  value, the unfinished end of the piece, nonsense) the fast way stops, having decided nothing.
-* **The exact way** reads header by header and argument by argument, keeps what is unfinished, and knows all
-  of Redis' errors. It goes on from where the fast way stopped.
+* **The fast way** takes headers and arguments that are whole, well-formed and within the limits. It reads the
+  digits of a header and jumps over the argument, so its time does not depend on what a value holds. At
+  anything else (an inline command, the unfinished end of the piece, nonsense) it stops and decides nothing.
+* **The exact way** takes one line or argument from there, keeps what is unfinished, and knows all of Redis'
+  errors.
 
 Why not hiredis, although it is in C: it parses *replies*. It allocates what an array header claims before a
 single element has come, at any depth, and takes simple strings, numbers, maps and nested arrays for
-arguments. The checks that make it strict cost more than it saves (per SET of 256 bytes in a 16-deep pipeline:
-0.35 us alone, 0.75 us with its result checked by encoding it again, 0.6 us this way; here nothing is claimed
-that has not arrived).
+arguments. The checks that make it strict cost more than it saves.
 
 What the limits guard: a client can make the server hold `command_bytes_max` plus one piece of input, and
 each byte that arrives is looked at a bounded number of times, however the stream is cut (bad inputs 4, 8,
@@ -27,7 +23,7 @@ import re
 from typing import Final
 
 from balsadb.pieces import Pieces
-from balsadb.resp.header import CRLF_BYTES, HEADERS, LENGTHS, parse_number
+from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
 
 ARGUMENTS_MAX: Final = 65_536
@@ -39,16 +35,15 @@ COMMAND_BYTES_MAX: Final = 16 * 1024 * 1024
 LINE_BYTES_MAX: Final = 64 * 1024
 """Bytes of a header or of an inline command without its line end, as in Redis."""
 
-_WINDOW_BYTES: Final = 64 * 1024
-"""Bytes that the fast way cuts at once, at most, so that 100,000 commands in one piece take linear time."""
-_COUNTS: Final = {b"*%d" % count: count for count in range(1, 1025)}
-"""The number of arguments, by the header of the command."""
-
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
 """Lines without a word and arrays without an element, which mean nothing. Skipped in one go: a piece of input
 may hold 250,000 of them, and no count of commands bounds what they cost."""
 _ASTERISK: Final = 0x2A
 _DOLLAR: Final = 0x24
+_ZERO: Final = 0x30
+_NINE: Final = 0x39
+_CR: Final = 0x0D
+_LF: Final = 0x0A
 _ATTACKS: Final = (b"post", b"host:")
 """First words of lines that a browser sends when it is tricked into talking to us (bad input 24)."""
 
@@ -67,7 +62,6 @@ class CommandParser:
         "_begun",
         "_bulk_bytes_max",
         "_command_bytes_max",
-        "_fast",
         "_held",
         "_size",
         "at_boundary",
@@ -85,14 +79,8 @@ class CommandParser:
         self._arguments_max = arguments_max
         self._bulk_bytes_max = bulk_bytes_max
         self._command_bytes_max = command_bytes_max
-        # The fast way looks at no limit: its tables and its window must lie within all of them.
-        self._fast = (
-            arguments_max >= len(_COUNTS)
-            and bulk_bytes_max >= len(HEADERS)
-            and command_bytes_max >= _WINDOW_BYTES
-        )
-        self.at_boundary = self._fast
-        """True when the next piece may begin the fast way: nothing is unfinished and nothing is wrong."""
+        self.at_boundary = True
+        """True when nothing is unfinished and nothing is wrong."""
         self._argv: list[bytes] = []
         """Arguments of the unfinished command that are complete."""
         self._arguments_left = 0
@@ -138,12 +126,12 @@ class CommandParser:
     def feed(self, data: bytes) -> list[list[bytes]]:
         """Take a piece of input and return the commands that it completes, each a non-empty list of bytes."""
         commands: list[list[bytes]] = []
-        if self.at_boundary and len(data) <= _WINDOW_BYTES:
-            position = _parse_lines(data, commands) if data.startswith(b"*") else 0
-            if position < len(data):
-                self._parse(data, position, len(data), commands)
-        elif self.error is None:
-            self._feed_on(data, commands)
+        position, end = 0, len(data)
+        while position < end and self.error is None:
+            if self.at_boundary or not (self.bulk_left or self._held):
+                position = self._take_whole(data, position, commands)
+            if position < end:
+                position = self._take_next(data, position, commands)
         return commands
 
     def feed_one(self, data: bytes, position: int = 0) -> tuple[list[bytes] | None, int]:
@@ -154,57 +142,68 @@ class CommandParser:
         """
         commands: list[list[bytes]] = []
         while position < len(data) and self.error is None and not commands:
-            position = self._parse(data, position, position, commands)
+            position = self._take_next(data, position, commands)
         return commands[0] if commands else None, position
 
-    def _feed_on(self, data: bytes, commands: list[list[bytes]]) -> None:
-        """Take a piece that begins inside a command, or a long one, or any one when limits are small."""
-        end = len(data)
-        position = self._parse(data, 0, 0 if self._fast else end, commands)
-        while position < end and self.error is None:
-            # When the fast way stops inside its window the exact way takes over for the rest of it, so that
-            # no byte is cut at CRLFs twice.
-            stop = min(end, position + _WINDOW_BYTES)
-            position += _parse_lines(data[position:stop], commands)
-            if position < stop:
-                position = self._parse(data, position, stop, commands)
+    # ------------------------------------------------------------------- the fast way
+
+    def _take_whole(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
+        """Take headers and arguments as long as they are whole and allowed; return where that ends."""
+        end, argv, left, size = len(data), self._argv, self._arguments_left, self._size
+        while position + 3 < end and data[position] == (_DOLLAR if left else _ASTERISK):
+            at = position + 2
+            number, byte = data[at - 1] - _ZERO, data[at]
+            if not 0 <= number <= 9:
+                break
+            # Not behind a leading zero, and only as long as the piece may hold that much.
+            while _ZERO <= byte <= _NINE and 0 < number < end - at - 2:
+                number, at = 10 * number + byte - _ZERO, at + 1
+                byte = data[at]
+            if byte != _CR or data[at + 1] != _LF:
+                break
+            if not left:
+                if not 0 < number <= self._arguments_max:
+                    break
+                left, position = number, at + 2
+                continue
+            stop = at + 2 + number
+            if stop + 2 > end or number > self._bulk_bytes_max or size + number > self._command_bytes_max:
+                break
+            argv.append(data[at + 2 : stop])
+            left, size, position = left - 1, size + number, stop + 2
+            if not left:
+                commands.append(argv)
+                argv, size = [], 0
+        self._argv, self._arguments_left, self._size, self.at_boundary = argv, left, size, not left
+        return position
 
     # ------------------------------------------------------------------ the exact way
 
-    def _parse(self, data: bytes, position: int, stop: int, commands: list[list[bytes]]) -> int:
-        """Parse at least one line or argument, on to the first command boundary at or after `stop`."""
-        end = len(data)
-        while position < end and self.error is None:
-            if self.bulk_left:
-                position = self._take_bulk(data, position)
-                self._maybe_finish(commands)
-            elif self._arguments_left:
-                before = position
-                if not self._held:
-                    position = self._take_short_arguments(data, position)
-                    self._maybe_finish(commands)
-                if position == before:
-                    line, position = self._take_line(data, position, b"\r\n", b"too big bulk count string")
-                    if line is not None:
-                        self._begin_argument(line)
-            elif not self._held and (empty := _EMPTY_LINES.match(data, position)) is not None:
-                position = empty.end()
-            elif (self._held or data[position : position + 1])[0] == _ASTERISK:
-                line, position = self._take_line(data, position, b"\r\n", b"too big mbulk count string")
-                if line is not None:
-                    self._begin_command(line)
-            else:
-                begin = position
-                line, position = self._take_line(data, begin, b"\n", b"too big inline request")
-                if data.find(b"\0", begin, position) >= 0:
-                    # Redis' search for the line end stops at a NUL, so such a line grows until it is too
-                    # big. It can't become anything else: say so at once (bad inputs 11, 25).
-                    self._fail(b"too big inline request")
-                elif line is not None:
-                    self._inline(line, commands)
-            if position >= stop and not (self._arguments_left or self.bulk_left or self._held):
-                break
-        self.at_boundary = self._fast and not (self._arguments_left or self.bulk_left or self._held)
+    def _take_next(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
+        """Take the next line or argument, or what the piece has of it; return where that ends."""
+        if self.bulk_left:
+            position = self._take_bulk(data, position)
+            self._maybe_finish(commands)
+        elif self._arguments_left:
+            line, position = self._take_line(data, position, b"\r\n", b"too big bulk count string")
+            if line is not None:
+                self._begin_argument(line)
+        elif not self._held and (empty := _EMPTY_LINES.match(data, position)) is not None:
+            position = empty.end()
+        elif (self._held or data[position : position + 1])[0] == _ASTERISK:
+            line, position = self._take_line(data, position, b"\r\n", b"too big mbulk count string")
+            if line is not None:
+                self._begin_command(line)
+        else:
+            begin = position
+            line, position = self._take_line(data, begin, b"\n", b"too big inline request")
+            if data.find(b"\0", begin, position) >= 0:
+                # Redis' search for the line end stops at a NUL, so such a line grows until it is too
+                # big. It can't become anything else: say so at once (bad inputs 11, 25).
+                self._fail(b"too big inline request")
+            elif line is not None:
+                self._inline(line, commands)
+        self.at_boundary = self.error is None and not (self._arguments_left or self.bulk_left or self._held)
         return position
 
     def _fail(self, problem: bytes) -> None:
@@ -213,7 +212,6 @@ class CommandParser:
         self._begun = None
         self._held = bytearray()
         self._arguments_left = self.bulk_left = self._size = 0
-        self._fast = False
 
     def _take_line(
         self, data: bytes, position: int, terminator: bytes, too_long: bytes
@@ -252,25 +250,6 @@ class CommandParser:
             commands.append(self._argv)
             self._argv = []
             self._size = 0
-
-    def _take_short_arguments(self, data: bytes, position: int) -> int:
-        """Take arguments as long as they are short and complete; the loop for commands of many of them."""
-        end = len(data)
-        while self._arguments_left:
-            cut = data.find(b"\r\n", position, position + 8)
-            if cut < 0:
-                break
-            length = LENGTHS.get(data[position:cut], self._bulk_bytes_max + 1)
-            begin = cut + CRLF_BYTES
-            after = begin + length + CRLF_BYTES
-            size = self._size + length
-            if after > end or length > self._bulk_bytes_max or size > self._command_bytes_max:
-                break
-            self._argv.append(data[begin : begin + length])
-            self._arguments_left -= 1
-            self._size = size
-            position = after
-        return position
 
     def _begin_argument(self, line: bytes) -> None:
         if not line or line[0] != _DOLLAR:
@@ -326,52 +305,3 @@ def _printable(line: bytes) -> bytes:
     if first in (b"", b"\r", b"\n"):
         return b" "
     return first if b" " <= first <= b"~" else b"."
-
-
-def _parse_lines(window: bytes, commands: list[list[bytes]]) -> int:
-    """Parse whole commands from the beginning of `window` the fast way; return how many bytes they take.
-
-    A command of three arguments (SET) is seven lines, one of two (GET) five; the two are written out because
-    nearly all traffic is of that form.
-    """
-    lines = window.split(b"\r\n")
-    last = len(lines) - 1  # the line after the last CRLF: not complete
-    headers = HEADERS
-    at = 0
-    try:
-        while at < last:
-            count_line = lines[at]
-            if count_line == b"*3":
-                after = at + 7
-                if after > last:
-                    break
-                a, b, c = lines[at + 2], lines[at + 4], lines[at + 6]
-                if (
-                    headers[len(a)] != lines[at + 1]
-                    or headers[len(b)] != lines[at + 3]
-                    or headers[len(c)] != lines[at + 5]
-                ):
-                    break
-                commands.append([a, b, c])
-            elif count_line == b"*2":
-                after = at + 5
-                if after > last:
-                    break
-                a, b = lines[at + 2], lines[at + 4]
-                if headers[len(a)] != lines[at + 1] or headers[len(b)] != lines[at + 3]:
-                    break
-                commands.append([a, b])
-            else:
-                after = at + 1 + 2 * _COUNTS[count_line]
-                if after > last:
-                    break
-                argv = lines[at + 2 : after : 2]
-                if [headers[len(argument)] for argument in argv] != lines[at + 1 : after : 2]:
-                    break
-                commands.append(argv)
-            at = after
-    except LookupError:
-        pass  # a header that is not in the tables: the exact way knows what to do
-    if at == last and not lines[last]:
-        return len(window)
-    return sum(map(len, lines[:at])) + CRLF_BYTES * at
