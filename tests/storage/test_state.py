@@ -21,7 +21,7 @@ from balsadb.kv.bookkeeping import decode_bookkeeping, encode_bookkeeping
 from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
-from balsadb.kv.names import key_prefix, page_name, page_prefix, quoted
+from balsadb.kv.names import key_prefix, page_name, quoted
 from balsadb.storage import state as state_module
 from balsadb.storage.checkpoint_batch import RECORD
 from balsadb.storage.files import OsFiles
@@ -104,7 +104,7 @@ def test_a_written_batch_is_there_as_a_whole_and_replaces_what_was(backend, base
 def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base):
     draw = random.Random(3)
     odd = [b"", b"\0", b"\xff", b"\xff" * 40, b"m", b"d", b"e", *(draw.randbytes(9) for _ in range(50))]
-    keys = [*map(quoted, odd), key_prefix(1), key_prefix(1) + b"\xff", page_name(page_prefix(0, 1), 1)]
+    keys = [*map(quoted, odd), key_prefix(1), key_prefix(1) + b"\xff", page_name(0, 1, 1)]
     batch = base.batch()
     for key in sorted(keys):
         batch.put(key, encode_record((key[::-1], 2**62, 2**30 - 1)))

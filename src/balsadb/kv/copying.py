@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import CHANGE_BYTES_MAX
-from balsadb.kv.names import page_name, page_prefix
+from balsadb.kv.names import page_name
 from balsadb.kv.pages import Branch, Collection, Node, Value
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
@@ -48,22 +48,20 @@ def _copy(space: Keyspace, value: Value, database: int) -> Value:
     copy.birth = space.bear()
     selected = space.database
     space.select(database)
-    prefix = page_prefix(space.generation, copy.birth)
     for number, node in pages:
-        space.write_page(page_name(prefix, number), node.copy())
+        space.write_page(page_name(space.generation, copy.birth, number), node.copy())
     space.count_pages(len(pages))
     space.select(selected)
     return copy
 
 
 def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
-    prefix = page_prefix(space.generation, collection.birth)
     found: list[tuple[int, Node]] = []
     size = 0
     left = [number for root in collection.roots if isinstance(root, Branch) for number in root.numbers]
     while left:
         number = left.pop()
-        record = space.records.get(page_name(prefix, number))
+        record = space.records.get(page_name(space.generation, collection.birth, number))
         assert record is not None
         node = record[0]
         assert not isinstance(node, bytes | Collection)

@@ -356,9 +356,9 @@ class Keyspace:
             return self.write(key, value)
         return self.replace(key, value, former[3], former)
 
-    def remove_all(self, former: Mapping[bytes, Record]) -> Refusal | None:
+    def remove_all(self, former: dict[bytes, Record]) -> Refusal | None:
         """Remove keys with the records that `get` has found, or none of them and return why."""
-        spent = self.spent + sum(map(len, former))
+        spent = self.spent + sum(len(key) for key in former)
         if spent > CHANGE_BYTES_MAX:
             return OVER_BUDGET
         self.spent = spent

@@ -14,6 +14,7 @@ Database 0 begins with generation 0. Its keys are therefore named as they always
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from typing import Final, TypeAlias
 
 FIRST_OTHER: Final = b"\xff"
@@ -38,14 +39,17 @@ def key_prefix(generation: int) -> bytes:
     return NAMED + _GENERATION.pack(generation) + _KEY
 
 
-def page_prefix(generation: int, birth: int) -> bytes:
-    """Return what stands before the number of a collection's page."""
+def _page_prefix(generation: int, birth: int) -> bytes:
     return NAMED + _GENERATION.pack(generation) + _PAGE + _NUMBER.pack(birth)
 
 
-def page_name(prefix: bytes, number: int) -> bytes:
-    """Return the name of a page."""
-    return prefix + _NUMBER.pack(number)
+@lru_cache(maxsize=4096)
+def page_name(generation: int, birth: int, number: int) -> bytes:
+    """Return the name of a page.
+
+    Names are kept because a command looks each up several times, and a new one must be hashed and compared.
+    """
+    return _page_prefix(generation, birth) + _NUMBER.pack(number)
 
 
 def followed(generation: int, prefix: bytes) -> bytes:
@@ -81,7 +85,7 @@ def key_of(name: bytes) -> bytes:
 
 def pages_of(generation: int, birth: int) -> Range:
     """Return the names of all pages of a collection."""
-    return page_prefix(generation, birth), page_prefix(generation, birth + 1)
+    return _page_prefix(generation, birth), _page_prefix(generation, birth + 1)
 
 
 def names_of(generation: int) -> list[Range]:

@@ -102,10 +102,8 @@ class Leaf(Page):
 
 def weight_of_items(keys: list[bytes], values: list[Any]) -> int:
     """Return the bytes that items of a leaf take in memory."""
-    size = ITEM_BYTES * (len(keys) or len(values)) + sum(map(len, keys))
-    if values:
-        size += sum([len(value) if type(value) is bytes else weight(value) for value in values])
-    return size
+    size = ITEM_BYTES * (len(keys) or len(values)) + sum(len(key) for key in keys)
+    return size + sum(len(value) if type(value) is bytes else weight(value) for value in values)
 
 
 def make_leaf(keys: list[bytes], values: list[Any]) -> Leaf:

@@ -17,13 +17,14 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.names import page_name, page_prefix
+from balsadb.kv.names import page_name
 from balsadb.kv.pages import (
     ITEM_BYTES,
     Branch,
     Collection,
     Leaf,
     Node,
+    Page,
     make_branch,
     make_leaf,
     weight,
@@ -57,14 +58,12 @@ _Path = list[tuple[bytes, int]]
 class Tree:
     """One tree of a collection. Before a change the collection must have come from `Keyspace.own`."""
 
-    __slots__ = ("_birth", "_collection", "_prefix", "_space", "_which")
+    __slots__ = ("_collection", "_space", "_which")
 
     def __init__(self, space: Keyspace, collection: Collection, which: int = 0) -> None:
         self._space = space
         self._collection = collection
         self._which = which
-        self._birth = -1
-        self._prefix = b""
 
     def __len__(self) -> int:
         """Return the number of items."""
@@ -341,10 +340,7 @@ class Tree:
     # -------------------------------------------------------------------- pages
 
     def _name(self, number: int) -> bytes:
-        if self._birth != self._collection.birth:  # any of its trees may be the first to need a page
-            self._birth = self._collection.birth
-            self._prefix = page_prefix(self._space.generation, self._birth)
-        return page_name(self._prefix, number)
+        return page_name(self._space.generation, self._collection.birth, number)
 
     def _page(self, name: bytes) -> Node:
         self._space.looked += 1
@@ -366,7 +362,7 @@ class Tree:
         assert isinstance(node, Branch)
         return node
 
-    def _grow(self, name: bytes, node: Node, size: int) -> None:
+    def _grow(self, name: bytes, node: Page, size: int) -> None:
         node.size += size
         if not name:
             self._collection.size += size

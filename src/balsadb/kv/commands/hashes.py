@@ -39,7 +39,7 @@ def find(space: Keyspace, key: bytes) -> Hash | None:
 
 def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
     """Return the hash of a command's key to be changed by its other words."""
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     collection = space.own(argv[1], HASH)
     return Hash(space, collection), collection
 

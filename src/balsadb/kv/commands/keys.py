@@ -23,7 +23,7 @@ TYPES: Final = {
 
 def delete(space: Keyspace, argv: list[bytes]) -> Reply:
     """DEL key [key ...]."""
-    former = {key: record for key in dict.fromkeys(argv[1:]) if (record := space.get(key)) is not None}
+    former = {key: record for key in argv[1:] if (record := space.get(key)) is not None}
     refusal = space.remove_all(former)
     return len(former) if refusal is None else refusal
 

@@ -42,7 +42,7 @@ def find(space: Keyspace, key: bytes) -> Tree | None:
 
 def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
     """Add elements at an end, one after the other; return the new length."""
-    space.spend(len(key) + sum(map(len, elements)))
+    space.spend(len(key) + sum(len(element) for element in elements))
     tree = Tree(space, space.own(key, LIST))
     for element in elements:
         tree.insert(0 if left else len(tree), element)

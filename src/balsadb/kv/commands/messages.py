@@ -17,7 +17,7 @@ _pubsub = Family("pubsub", "pubsub")
 
 
 def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     message = Publication(argv[1], argv[2], shard)
     space.observed.messages.append(message)
     return Receipt(message)

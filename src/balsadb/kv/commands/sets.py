@@ -34,7 +34,7 @@ def _members(members: list[bytes]) -> Distinct:
 @_set.command("SADD", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key member [member ...]")
 def sadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add members and return how many of them are new."""
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     tree = Tree(space, space.own(argv[1], SET))
     return sum([tree.add(member) for member in argv[2:]])
 
@@ -44,7 +44,7 @@ def srem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
         return 0
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     collection = space.own(argv[1], SET)
     tree = Tree(space, collection)
     gone = sum([tree.pop(member) is not ABSENT for member in argv[2:]])
@@ -99,7 +99,7 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
     if tree.get(member) is ABSENT:
         return 0
     if source != destination:
-        space.spend(sum(map(len, argv)))
+        space.spend(sum(len(word) for word in argv))
         collection = space.own(source, SET)
         Tree(space, collection).pop(member)
         space.settle(source, collection)

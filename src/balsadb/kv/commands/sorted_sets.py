@@ -85,7 +85,7 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
     """Do what ZADD does without options."""
     space.collection(argv[1], SORTED_SET)  # refused before room is taken
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     ranking, _ = own(space, argv[1])
     added = 0
     for score, member in pairs:
@@ -116,7 +116,7 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
         score = 0.0 if former is None else former.score(pairs[0][1]) or 0.0
         if math.isnan(score + pairs[0][0]):
             return _NAN
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     ranking, _ = own(space, argv[1])
     added = changed = 0
     reply: float | None = None
@@ -152,7 +152,7 @@ def zrem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
         return 0
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     ranking, collection = own(space, argv[1])
     gone = sum([ranking.pop(member) is not None for member in argv[2:]])
     space.settle(argv[1], collection)
@@ -415,7 +415,7 @@ def zlexcount(space: Keyspace, argv: list[bytes]) -> Reply:
 def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
     check_items(count, argv[0].upper(), b"smaller steps")
     if count:
-        space.spend(sum(map(len, argv)))
+        space.spend(sum(len(word) for word in argv))
         ranking, collection = own(space, argv[1])
         ranking.cut_out(start, count)
         space.settle(argv[1], collection)
@@ -448,7 +448,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
     start, count = name_bounds(ranking, argv[2], argv[3])
     check_items(count, b"ZREMRANGEBYLEX", b"smaller steps")
     if count:
-        space.spend(sum(map(len, argv)))
+        space.spend(sum(len(word) for word in argv))
         members = ranking.members.key_range(start, count)
         ranking, collection = own(space, argv[1])
         for member in members:

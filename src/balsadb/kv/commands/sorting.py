@@ -155,7 +155,7 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
     """Let a key be a list of elements; return how many."""
-    space.spend(len(key) + sum(map(len, elements)))
+    space.spend(len(key) + sum(len(element) for element in elements))
     space.drop(key)
     if elements:
         tree = Tree(space, space.own(key, LIST))

@@ -84,7 +84,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         id = _group_id(former, argv[4])
         if group is not None:
             return _BUSY
-        space.spend(sum(map(len, argv)))
+        space.spend(sum(len(word) for word in argv))
         own(space, key).make_group(wanted, id, read)
         return OK
     if group is None:
@@ -94,7 +94,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     id = FIRST
     if name == b"SETID":
         id = {b"-": FIRST, b"+": LAST}.get(argv[4]) or _group_id(former, argv[4])
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     stream = own(space, key)
     group = stream.find_group(wanted)
     assert group is not None
@@ -136,7 +136,7 @@ def xack(space: Keyspace, argv: list[bytes]) -> Reply:
     if stream is None or stream.find_group(argv[2]) is None:
         return 0
     ids = [take_id(word) for word in argv[3:]]
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
     return 0 if found is None else sum([found[1].acknowledge(id) for id in ids])
 
@@ -247,7 +247,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             case _:
                 return Refusal(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
         at += 2
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
         return no_group(argv[1], argv[2])
@@ -299,7 +299,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             at += 1
         else:
             return SYNTAX_ERROR
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
         return no_group(argv[1], argv[2])

@@ -168,7 +168,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         if word != b">":
             take_id(word)
     found: list[tuple[Reply, Reply]] = []
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     for key, word in zip(asked.keys, asked.ids, strict=True):
         entries = (
             _read_new(space, key, asked) if word == b">" else _read_pending(space, key, asked, take_id(word))

@@ -174,7 +174,7 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     id = _choose_id(space, FIRST if former is None else former.last, wanted)
     if former is not None and options.trims:
         check_items(options.count(former, id), b"XADD", b"XTRIM in smaller steps")
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     stream.add(id, fields)
     if options.trims:
@@ -243,7 +243,7 @@ def xdel(space: Keyspace, argv: list[bytes]) -> Reply:
     if find(space, argv[1]) is None:
         return 0
     ids = [take_id(word) for word in argv[2:]]
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     return sum([stream.delete(id) for id in ids])
 
@@ -326,7 +326,7 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
         return _TOP_SMALLER
     if 0 <= added < len(stream):
         return Refusal(b"ERR The entries_added specified in XSETID is smaller than the target stream length")
-    space.spend(sum(map(len, argv)))
+    space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     stream.last = id
     stream.added = added if added >= 0 else stream.added
