@@ -7,7 +7,6 @@ command that can't run changes nothing.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Final, TypeAlias
 
 from balsadb.kv.account import AccountView
@@ -55,6 +54,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the least and the greatest number of words that it takes."""
 
 _ONCE: Final = COMMANDS[b"ONCE"]
+_OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
 """Small enough for compiled code to compare it without making an object."""
@@ -132,16 +132,15 @@ def run_batch(
     space.spent = 0
     replies: list[Reply] = []
     position = 0
-    run = partial(_run_for, askers) if askers else _run
     stopwatch = space.observed.stopwatch
     if stopwatch is not None:
         stopwatch.begin()
     for slot, argv in reads:
-        position = run(space, commands, position, min(slot, len(commands)), replies)
+        position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
         replies.append(run_read(space, argv))
         if stopwatch is not None:
             stopwatch.lap(argv)
-    run(space, commands, position, len(commands), replies)
+    _run_for(askers, space, commands, position, len(commands), replies)
     return replies
 
 
@@ -198,17 +197,17 @@ def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
 
 def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
     """Run the commands from `position` to before `stop`; return where to go on."""
-    find, stopwatch = LOGGED.get, space.observed.stopwatch
+    stopwatch = space.observed.stopwatch
     while position < stop:
         argv = commands[position]
-        runner = find(argv[0]) if argv else None
+        runner = LOGGED.get(argv[0]) if argv else None
         if runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
             space.position = position
             try:
                 reply = run_telling(runner[0], space, argv) if space.events else runner[0](space, argv)
             except Refused as refused:
                 reply = refused.refusal
-            if reply is OVER_BUDGET:
+            if reply is _OVER_BUDGET:
                 # What follows must not overtake a refused command, so it is refused too (rule S5).
                 space.spent = _EXHAUSTED
         elif argv and argv[0] in _HEADERS:

@@ -42,6 +42,8 @@ from balsadb.kv.sessions import Sessions
 from balsadb.kv.store import Record
 from balsadb.kv.users import Users
 
+_READS: Final = READS  # an imported name is looked up each time, compiled or not
+
 ALL_SERVED: Final = 2**62
 """All clients that wait for a stream can read its new entries."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -309,7 +311,7 @@ class StateMachine:
         if not self._admit(batch):
             return Outcome(batch.node, batch.boot, batch.sequence, False, [])
         self.sessions.newest.enter(payload)
-        askers: Sequence[Asker] = batch.askers if isinstance(batch, AskedBatch | SelectedBatch) else ()
+        askers: Sequence[Asker] = batch.askers if isinstance(batch, (AskedBatch, SelectedBatch)) else ()
         replies = run_batch(self._space, batch.commands, reads, askers)
         if self._digests.wanted:
             self._digests.fulfil(index, self.digest())
@@ -481,7 +483,7 @@ class StateMachine:
 
     def read(self, argv: list[bytes]) -> Reply:
         """Answer a READ command from the state as it is."""
-        runner = READS.get(argv[0]) if argv else None
+        runner = _READS.get(argv[0]) if argv else None
         if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
             try:
                 return runner[0](self._space, argv)

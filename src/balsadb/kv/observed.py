@@ -39,7 +39,7 @@ class Stopwatch:
     Its clock comes from outside and counts nanoseconds. What it finds differs from node to node.
     """
 
-    __slots__ = ("clock", "last", "limit_ns", "slow")
+    __slots__ = ("clock", "last", "limit_ns", "of_all_nodes", "slow")
 
     def __init__(self, clock: Callable[[], int], limit_ns: int) -> None:
         self.clock = clock
@@ -47,6 +47,8 @@ class Stopwatch:
         """When the newest command ended."""
         self.limit_ns = limit_ns
         """Commands that take as long are noted."""
+        self.of_all_nodes = False
+        """Whether commands that came to other nodes are timed, too."""
         self.slow: list[tuple[list[bytes], int]] = []
         """Each with its time."""
 

@@ -6,7 +6,7 @@ Learners are in no half. Everything else in the core asks these functions and ne
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
 from balsadb.raft.types import Configuration, NodeId
@@ -23,7 +23,7 @@ def halves_of(configuration: Configuration) -> Halves:
     return (configuration.voters,)
 
 
-def agreed_number(halves: Halves, numbers: Mapping[NodeId, int]) -> int:
+def agreed_number(halves: Halves, numbers: dict[NodeId, int]) -> int:
     """Return the highest number that a quorum has reached.
 
     With match indexes this is the commit index that counting allows; with rounds it is the round that

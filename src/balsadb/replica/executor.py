@@ -6,7 +6,6 @@ A read runs between two entries, and both wait until the keys that they need are
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import DataError
@@ -38,6 +37,7 @@ from balsadb.replica.request import Command, Request
 from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
 
+_COMMANDS: Final = EntryKind.COMMANDS
 _STEP_BYTES: Final = 16
 """A step of a script takes as long as to write so much."""
 REPLIES_BYTES_MAX: Final = 256 * 1024 * 1024
@@ -64,7 +64,7 @@ class Executor:
         self._node = node
         self._machine = machine
         self._boot = boot
-        self._options = options
+        self._apply_bytes_max = options.apply_bytes_max
         self._checkpoints = checkpoints
         self._requests = requests
         self._proposals = proposals
@@ -96,10 +96,10 @@ class Executor:
 
     def apply(self, effects: Effects, now_ms: int) -> None:
         """Apply what was handed out, as far as checkpoints and keys that must be read first allow."""
-        handed, machine, options = self.handed, self._machine, self._options
+        handed, machine = self.handed, self._machine
         store = machine.store
         while handed and not self.installing and (not self._checkpoints.due or self.freeze(effects)):
-            if self.spent_bytes >= options.apply_bytes_max:
+            if self.spent_bytes >= self._apply_bytes_max:
                 # A few bytes of log can write megabytes (rule S5): others get their turn.
                 effects.again = True
                 break
@@ -107,7 +107,7 @@ class Executor:
             if not store.complete and not self.prefetcher.serve_entries(handed):
                 break
             handed.popleft()
-            if entry.kind is EntryKind.COMMANDS:
+            if entry.kind is _COMMANDS:
                 self._apply_commands(entry, now_ms)
                 self.spent_bytes += machine.spent + _STEP_BYTES * machine.take_steps()
             elif entry.kind is EntryKind.MEMBERSHIP:
@@ -125,10 +125,13 @@ class Executor:
         self._node.applied(machine.applied_index)
 
     def _apply_commands(self, entry: Entry, now_ms: int) -> None:
-        payload = payload_of(entry)
+        payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
-        outcome = self._machine.apply_commands(entry.index, entry.term, entry.time_ms, payload, slots, batch)
+        if own is None and stopwatch is not None and not stopwatch.of_all_nodes:
+            self._observed.stopwatch = None
+        outcome = self._machine.apply_commands(index, entry.term, entry.time_ms, payload, slots, batch)
+        self._observed.stopwatch = stopwatch
         self._levels.follow_log()
         self._tell_changes(own)
         if self._observed.reads:
@@ -141,8 +144,8 @@ class Executor:
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # Only the origin answers, and only from its own apply; nothing is keyed by index.
         for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, now_ms):
-            request.order.written = entry.index
-            request.seen_index = entry.index - 1  # others may have changed a key behind its reads
+            request.order.written = index
+            request.seen_index = index - 1  # others may have changed a key behind its reads
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
             else:
@@ -195,7 +198,7 @@ class Executor:
                 self._run(request, now_ms)
                 if request.scripts:
                     self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
-                if due and (request.costly or self.spent_bytes >= self._options.apply_bytes_max):
+                if due and (request.costly or self.spent_bytes >= self._apply_bytes_max):
                     effects.again = True  # others get their turn between two of these
                     return
 
@@ -217,7 +220,7 @@ class Executor:
         else:
             self._requests.finish(request, replies)
 
-    def _read_all(self, commands: Sequence[Command]) -> list[Reply]:
+    def _read_all(self, commands: list[Command]) -> list[Reply]:
         """Answer reads, as long as what they answer together can be held in memory."""
         machine, stopwatch = self._machine, self._observed.stopwatch
         replies: list[Reply] = []

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator
+from itertools import takewhile
 
 from balsadb.errors import InvariantError
 from balsadb.kv.batch import encode_batch
@@ -64,10 +65,10 @@ class Proposals:
         self._node = node
         self._boot = boot
         self._options = options
-        self._queue: deque[Request] = deque()
+        self._queue: list[Request] = []
         self._queued_commands = 0
         self._window: deque[Payload] = deque()
-        self._window_bytes = 0
+        self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
         """Of the newest payload made; equal to the last applied one when the window is empty."""
         self._progress_ms = 0
@@ -103,13 +104,13 @@ class Proposals:
 
     def flush(self, now_ms: int, disk_idle: bool) -> None:
         """Make payloads of the queue, as far as bounds and open fates allow, and hand them to Raft."""
-        node, window, bytes_max = self._node, self._window, self._options.window_bytes_max
+        node, window = self._node, self._window
         self.wait = Wait.NOT
         while self._queue and node.leader:
             # An older term's payloads may still run: a newer one must not overtake them (rule P2).
-            if window and (window[-1].term != node.term or self._window_bytes >= bytes_max):
+            if window and (window[-1].term != node.term or self._window_bytes >= self._window_bytes_max):
                 return
-            under_way = sum([len(payload.requests) for payload in window])
+            under_way = sum(len(payload.requests) for payload in window)
             waiting, commands = len(self._queue), self._queued_commands
             self.wait = self.batching.wait(waiting, commands, under_way, disk_idle, now_ms)
             if self.wait is not Wait.NOT:
@@ -144,21 +145,17 @@ class Proposals:
         return True
 
     def _take(self) -> tuple[list[Request], list[Command], list[tuple[int, Command]], list[SelectedAsker]]:
-        queue, options = self._queue, self._options
+        bytes_max, commands_max = self._options.payload_bytes_max, self._options.payload_commands_max
         requests: list[Request] = []
         commands: list[Command] = []
         reads: list[tuple[int, Command]] = []
         askers: list[SelectedAsker] = []
-        size = stale = 0
-        while queue:
-            request = queue[0]
+        size = stale = taken = 0
+        for request in self._queue:
             size += request.size
-            if requests and (
-                size > options.payload_bytes_max
-                or len(commands) + len(request.commands) > options.payload_commands_max
-            ):
+            if requests and (size > bytes_max or len(commands) + len(request.commands) > commands_max):
                 break
-            queue.popleft()
+            taken += 1
             if request.replies is not None:  # its deadline passed while it waited
                 stale += len(request.commands)
                 continue
@@ -169,13 +166,14 @@ class Proposals:
                 askers.append(SelectedAsker(len(commands), len(request.commands), *request.asker))
             commands += request.commands
             requests.append(request)
+        del self._queue[:taken]
         self._queued_commands -= len(commands) + stale
         return requests, commands, reads, askers
 
     def _requeue(self, requests: Iterable[Request]) -> None:
         """Put requests back before everything that waits, in their order; the answered ones are dropped."""
         alive = [request for request in requests if request.replies is None]
-        self._queue.extendleft(reversed(alive))
+        self._queue[:0] = alive
         self._queued_commands += sum(len(request.commands) for request in alive)
 
     def find(self, data: bytes) -> Payload | None:
@@ -244,8 +242,9 @@ class Proposals:
         """
         if self._window and now_ms - self._progress_ms >= self._options.resend_ms:
             self.resend(now_ms)
-        while self._queue and self._queue[0].replies is not None:
-            self._queued_commands -= len(self._queue.popleft().commands)
+        answered = list(takewhile(lambda request: request.replies is not None, self._queue))
+        del self._queue[: len(answered)]
+        self._queued_commands -= sum(len(request.commands) for request in answered)
         flying: list[Request] = []
         for payload in self._window:
             flying += _overdue(payload.requests, now_ms)

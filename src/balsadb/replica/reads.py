@@ -43,6 +43,7 @@ class Reads:
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
         self._node = node
         self._options = options
+        self._probe_ms, self._idle_probe_ms = options.probe_ms, options.idle_probe_ms
         self._waiting: list[Request] = []
         self._asked: dict[int, Question] = {}
         """By context; in the order asked."""
@@ -87,14 +88,14 @@ class Reads:
         if self._confirmed and self._confirmed[0][1] != self._node.term:
             self._confirm_anew()
         last = self._asked_last_ms
-        pause_ms = self._options.probe_ms if self.watched else self._options.idle_probe_ms
+        pause_ms = self._probe_ms if self.watched else self._idle_probe_ms
         due = last is None or now_ms - last >= pause_ms
         self.wait = Wait.NOT
         if not (self._waiting or due):
             return
         if not self._node.leader or len(self._asked) >= self._options.read_questions_max:
             return
-        under_way = sum([len(question.requests) for question in self._asked.values()])
+        under_way = sum(len(question.requests) for question in self._asked.values())
         self.wait = self._batching.wait(len(self._waiting), under_way, last if self._asked else None, now_ms)
         if self.wait is not Wait.NOT:
             return
@@ -116,12 +117,13 @@ class Reads:
         reads of one connection never run in another order than asked (rule P6).
         """
         for state in states:
-            if state.context not in self._asked:
+            newest, clock_ms = state.context, state.clock_ms
+            if newest not in self._asked:
                 continue
-            for context in [c for c in self._asked if c <= state.context]:
+            for context in [c for c in self._asked if c <= newest]:
                 question = self._asked.pop(context)
                 for request in question.requests:
-                    request.clock_ms = state.clock_ms
+                    request.clock_ms = clock_ms
                 self._confirmed.append((state.index, state.term, question))
                 self._batching.answered(len(question.requests), len(self._waiting))
 
@@ -147,15 +149,15 @@ class Reads:
         self._asked.clear()
         self._waiting[:0] = back
 
-    def runnable(self, applied: Index) -> Iterator[Request]:
-        """Yield the open requests that the applied state may answer, in the order confirmed."""
+    def runnable(self, applied: Index) -> list[Request]:
+        """Return the open requests that the applied state may answer, in the order confirmed."""
         confirmed = self._confirmed
+        requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
             question = confirmed.popleft()[2]
             self._fresh_ms = max(self._fresh_ms or 0, question.asked_ms)
-            for request in question.requests:
-                if request.replies is None:
-                    yield request
+            requests += [request for request in question.requests if request.replies is None]
+        return requests
 
     def tick(self, now_ms: int) -> Iterator[Request]:
         """Give up questions without an answer, and yield the open requests whose deadline has passed."""

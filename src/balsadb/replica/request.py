@@ -106,7 +106,7 @@ class Request:
         """Of a client that wants to hear when what it has read changes: the driver's own, as `context` is."""
         self.seen_index = 0
         """The changes up to this log index are in what it has read."""
-        self.seen_keys: list[bytes] = []
+        self.seen_keys: Sequence[bytes] = ()
         """What its scripts have read; only kept while clients track keys."""
         self.clock_ms = 0
         """Of a read: the leader's clock when it was confirmed, which TTL subtracts (rule S6); 0: unknown."""

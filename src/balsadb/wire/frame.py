@@ -54,7 +54,9 @@ MESSAGES_MAX = 65_536
 
 _LENGTH_CHECKSUM: Final = struct.Struct("<II")
 _GROUP_TYPE: Final = struct.Struct("<HB")
-_BODY_OFFSET: Final = _LENGTH_CHECKSUM.size + _GROUP_TYPE.size
+_HEAD_OFFSET: Final = 8
+_HEAD_BYTES: Final = 3
+_BODY_OFFSET: Final = _HEAD_OFFSET + _HEAD_BYTES
 _TYPE_MESSAGES: Final = 1
 _TYPE_TRANSFER: Final = 5
 _GREETING_TYPES: Final[dict[type[Greeting], int]] = {Hello: 2, Welcome: 3, Refused: 4, Challenge: 6, Proof: 7}
@@ -94,7 +96,7 @@ def encode_handshake(greeting: Greeting, group: int = 0) -> bytes:
 def encode_messages(messages: Sequence[Message], group: int = 0) -> bytes:
     """Encode messages for one peer, in order: one frame, or several when one would be too large."""
     body = _encode_body(messages)
-    if len(body) + _GROUP_TYPE.size <= FRAME_BYTES_MAX and len(messages) <= MESSAGES_MAX:
+    if len(body) + _HEAD_BYTES <= FRAME_BYTES_MAX and len(messages) <= MESSAGES_MAX:
         return _encode_frame(group, _TYPE_MESSAGES, body)
     if len(messages) == 1:
         raise InvariantError(f"a Raft message of {len(body)} bytes does not fit into any frame")
@@ -194,24 +196,24 @@ class FrameDecoder:
             self._begun, self._need = Pieces(), 0
             whole = begun.joined()
             _, checksum = _LENGTH_CHECKSUM.unpack_from(whole)
-            head = whole[_LENGTH_CHECKSUM.size : _BODY_OFFSET]
+            head = whole[_HEAD_OFFSET:_BODY_OFFSET]
             frames.append(self._read_frame(head, whole[_BODY_OFFSET:], checksum))
         return missing
 
     def _take_frames(self, data: bytes, position: int, frames: list[_Frame]) -> None:
         """Decode whole frames from `position` on and hold the rest."""
         end = len(data)
-        while end - position >= _LENGTH_CHECKSUM.size and not (self._handshake and self._greeted):
+        while end - position >= _HEAD_OFFSET and not (self._handshake and self._greeted):
             length, checksum = _LENGTH_CHECKSUM.unpack_from(data, position)
-            if not _GROUP_TYPE.size < length <= (GREETING_BYTES_MAX if self._handshake else FRAME_BYTES_MAX):
+            if not _HEAD_BYTES < length <= (GREETING_BYTES_MAX if self._handshake else FRAME_BYTES_MAX):
                 if self._handshake and data.startswith(_TLS_RECORDS, position):
                     raise ProtocolError("the other side speaks TLS between servers, and this one does not")
                 raise ProtocolError(f"a peer frame claims {length} bytes")
-            after = position + _LENGTH_CHECKSUM.size + length
+            after = position + _HEAD_OFFSET + length
             if after > end:
                 self._need = after - position
                 break
-            head = data[position + _LENGTH_CHECKSUM.size : position + _BODY_OFFSET]
+            head = data[position + _HEAD_OFFSET : position + _BODY_OFFSET]
             frames.append(self._read_frame(head, data[position + _BODY_OFFSET : after], checksum))
             position = after
         if self._need:

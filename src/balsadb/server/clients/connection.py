@@ -31,8 +31,6 @@ from balsadb.server.security.passwords import DEFAULT, NO_USER
 if TYPE_CHECKING:
     from balsadb.server.clients.listener import Listener
 
-_REFUSAL: Final = Refusal  # an imported name is looked up each time, compiled or not
-
 UNANSWERED_COMMANDS_MAX: Final = 2_048
 """Past this many unanswered commands a connection is not read until half of them are answered. They are
 answered together, and how long the answers are is not known before."""
@@ -81,13 +79,13 @@ class ClientConnection:
         "_eof",
         "_gathered",
         "_given",
+        "_guard",
         "_late",
         "_listener",
         "_order",
         "_parser",
         "_reading_paused",
         "_replies",
-        "_sort",
         "_taken",
         "_todo",
         "_unread",
@@ -137,8 +135,8 @@ class ClientConnection:
         self.transport: asyncio.Transport | None = None
         self.state = ClientState(0)
         self._dispatcher = Dispatcher(self.state, listener.view, listener.counts)
-        self._sort: Sorter = self._dispatcher.sort
-        """What the connection's commands are given to; it depends on the user."""
+        self._guard: Sorter | None = None
+        """What stands before the dispatcher, unless the user may do everything."""
 
     # ------------------------------------------------------- asyncio callbacks
 
@@ -209,7 +207,7 @@ class ClientConnection:
         self._order = ConnectionOrder()
         self._parser = CommandParser()  # what it has buffered goes now
         self._dispatcher = Dispatcher(self.state, self._listener.view, self._listener.counts)
-        self._sort = self._dispatcher.sort
+        self._guard = None
         if self._attempt is not None:
             self._attempt.cancel()
 
@@ -356,7 +354,10 @@ class ClientConnection:
             if not self._behind:
                 self.stuck_since_ms = 0
             self._listener.scheduler.commands_processed += len(commands)
-            self._todo += commands
+            if self._todo:
+                self._todo += commands
+            else:
+                self._todo = commands
             self._advance()
         elif parser.error is not None:
             self._end_of_input()
@@ -411,7 +412,7 @@ class ClientConnection:
         if self._replies.awaited is not None:
             self._throttle()
             return
-        group = self._sort(self._todo)
+        group = self._dispatcher.sort(self._todo) if self._guard is None else self._guard(self._todo)
         if self._listener.monitors.clients:
             self._listener.monitors.tell(self.state, group, self._todo[: group.taken])
         if self._listener.uses.counting and (group.answers or group.refusal is None):
@@ -478,11 +479,10 @@ class ClientConnection:
     def user_changed(self) -> None:
         """Have the commands that follow taken as the connection's user may give them."""
         listener = self._listener
-        if listener.logins is None:
-            self._sort = self._dispatcher.sort
-        else:
+        if listener.logins is not None:
             listener.user_changed(self)
-            self._sort = sorter(listener.logins.accounts, self.state, self._dispatcher, listener.counts)
+            guard = sorter(listener.logins.accounts, self.state, self._dispatcher, listener.counts)
+            self._guard = None if self.state.user == DEFAULT else guard
 
     def _log_in(self, login: Login, silent: bool) -> None:
         """Have a password checked. What follows waits; that which was not read waits in the kernel."""

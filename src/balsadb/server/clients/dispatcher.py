@@ -39,6 +39,7 @@ _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _TRANSACTION: Final = Kind.TRANSACTION
 _ALL: Final = Replies.ALL
+_DEFAULT: Final = DEFAULT
 
 _WAITING: Final = frozenset(
     name for command in COMMANDS.values() if command.waits for name in (command.name, command.name.lower())
@@ -98,7 +99,7 @@ class Dispatcher:
         self._counts = counts
         self.transactions = Transactions(state, view, counts)
 
-    def sort(self, commands: list[list[bytes]], user: bytes = DEFAULT, born: int = 0) -> CommandGroup:
+    def sort(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
         """Sort a non-empty list of commands that arrived together; `CommandGroup.taken` says how many of
         them.
 

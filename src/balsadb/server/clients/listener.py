@@ -358,7 +358,7 @@ class Listener:
 
     # --------------------------------------------------------- for the driver
 
-    def finished(self, requests: Sequence[Request]) -> None:
+    def finished(self, requests: list[Request]) -> None:
         """Take the answered requests of a turn."""
         marked = self._marked
         if self.slow_log.stopwatch.slow:

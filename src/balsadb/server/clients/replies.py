@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from typing import Final
 
@@ -26,7 +25,7 @@ class ReplyQueue:
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
-        self.items: deque[bytes | Request] = deque()
+        self.items: list[bytes | Request] = []
         """Replies known beforehand stand here encoded."""
         self._cursor = 0
         """Replies of the request at the head that were encoded already."""
@@ -42,9 +41,9 @@ class ReplyQueue:
         Should the transport pause writing, what is not encoded costs no memory.
         """
         items = self.items
-        size = 0
-        while items and size <= OUTPUT_BYTES_HIGH:
-            head = items[0]
+        size = taken = 0
+        while taken < len(items) and size <= OUTPUT_BYTES_HIGH:
+            head = items[taken]
             if isinstance(head, bytes):
                 parts.append(head)
                 size += len(head)
@@ -59,7 +58,11 @@ class ReplyQueue:
                 if self._cursor:
                     break
                 self.unanswered -= head.answers
-            items.popleft()
+            taken += 1
+        if taken == len(items):
+            items.clear()
+        else:
+            del items[:taken]
         return size
 
     def _encode(self, request: Request, parts: list[bytes]) -> int:

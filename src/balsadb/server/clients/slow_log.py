@@ -72,6 +72,7 @@ class SlowLog:
         if self.latency.threshold_ms:
             limits.append(self.latency.threshold_ms * 1000)
         self.stopwatch.limit_ns = min(limits, default=0) * 1000
+        self.stopwatch.of_all_nodes = self.latency.threshold_ms > 0
         self._watch(self.stopwatch if limits else None)
 
     def keep(self, entries_max: int) -> None:

@@ -100,7 +100,7 @@ class Driver:
     ) -> None:
         self.replica = replica
         self.peers: Sender | None = None
-        self.on_finished: Callable[[Sequence[Request]], None] = _ignore
+        self.on_finished: Callable[[list[Request]], None] = _ignore
         self.on_missed: Callable[[], None] = _nothing
         """Is called when messages pass this node by, before those that are published behind them."""
         self.on_published: Callable[[Sequence[Publication]], None] = _ignore
