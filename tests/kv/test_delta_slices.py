@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import gc
 
+from hypothesis import given
+from hypothesis import strategies as st
+
 from balsadb.kv import delta, discarded
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
 from balsadb.kv.checkpoint import SLICE_KEYS, Checkpoint
@@ -219,3 +222,31 @@ def test_the_collector_of_garbage_knows_all_of_memory_before_there_is_a_record()
     store.put(b"a", (b"", 1, 0))
     store.clear()
     assert all(map(gc.is_tracked, store._parts))
+
+
+CHANGES = st.tuples(st.sampled_from(["set", "set", "remove", "freeze", "write", "scan"]), st.integers(0, 15))
+
+
+@given(st.lists(CHANGES, min_size=20, max_size=120), st.integers(1, 4))
+def test_slices_have_the_newest_of_each_key_through_all_checkpoints(changes, count):
+    base = MemoryBase()
+    store = DeltaStore(base, 0, 1 << 20)
+    deadlines: dict[bytes, int] = {}
+    for index, (change, number) in enumerate([*changes, ("scan", 0)], 1):
+        key = b"%02d" % number
+        if change == "set":
+            store.put(key, (b"v", index, 0, index))
+            deadlines[key] = index
+        elif change == "remove" and deadlines.pop(key, None):
+            store.remove(key)
+        elif change == "freeze":
+            store.freeze(bookkeeping(index))
+        elif change == "write" and store.checkpoints:
+            write(store, base, store.checkpoints[0])
+        elif change == "scan":
+            found, then = [], key
+            while then is not None:
+                some, then = store.slice(then, count)
+                assert len(some) <= count
+                found += some
+            assert found == sorted(item for item in deadlines.items() if item[0] >= key)

@@ -11,10 +11,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from balsadb.kv import cursors
+from balsadb.kv.batch import ASKED
 from balsadb.kv.commands import scans
 from balsadb.kv.cursors import Cursors
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
+from balsadb.kv.names import key_prefix
 from kv.test_expiring_keys import Timed, write_checkpoints
 
 
@@ -230,3 +232,33 @@ def test_randomkey_returns_each_of_a_few_keys(fed):
     fed.batch("SET a 1", "SET zebra 1", "SET zebu 1")
     found = [fed.read([b"RAFT.RANDOMKEY", number.to_bytes(8, "big")]) for number in range(9)]
     assert [found.count(key) for key in (b"a", b"zebra", b"zebu")] == [3, 3, 3]
+
+
+def test_a_scan_compares_few_keys_however_many_have_changed(timed):
+    compared = 0
+
+    class Counted(bytes):
+        __hash__ = bytes.__hash__
+
+        def __lt__(self, other):
+            nonlocal compared
+            compared += 1
+            return bytes.__lt__(self, other)
+
+        def __ge__(self, other):
+            return not self < other
+
+    keys = [b"key:%05d" % number for number in range(4_000)]
+    for key in random.Random(1).sample(keys, len(keys)):
+        timed.machine.store.put(Counted(key), (b"v", 1, 0))
+    assert scan_all(timed.read, count=b"10") == keys
+    assert 0 < compared < 30 * len(keys)
+
+
+def test_keys_are_prefetched_from_the_database_that_is_scanned(timed):
+    space = timed.machine._space
+    asked = [ASKED, b"default", b"0", b"3"]
+    prefix = key_prefix(space.databases.generations[3])
+    assert scans.place([*asked, b"SCAN", b"0"], space) == (prefix, scans.SCAN_KEYS_MAX)
+    assert scans.place([*asked, b"KEYS", b"a*"], space) == (prefix + b"a", scans.KEYS_MAX)
+    assert scans.place([b"KEYS", b"a*"], space) == (b"a", scans.KEYS_MAX)

@@ -22,6 +22,7 @@ from typing import Final, Protocol
 from balsadb.errors import LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, encode_bookkeeping
 from balsadb.kv.cell import Cell
+from balsadb.kv.layers import Layer
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, decode_page
 from balsadb.kv.sessions import Session
@@ -161,6 +162,7 @@ class Checkpoint:
         "cleared",
         "dropped",
         "hints",
+        "layer",
         "sessions",
         "size",
         "unmarked",
@@ -181,6 +183,8 @@ class Checkpoint:
         """As of the checkpoint's index. Its number of keys is certain once `blind` is empty."""
         self.changes = changes
         """The new record of every changed key; None for one that was removed. Never changed any more."""
+        self.layer = Layer(changes)
+        """The same for scans."""
         self.blind = blind
         """Keys that were set and counted as new without a look whether they were there."""
         self.size = size

@@ -22,9 +22,9 @@ set before `presence` remembers the most. The others are counted when their chec
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator, Sequence
-from heapq import nsmallest
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -36,6 +36,7 @@ from balsadb.kv.cell import Cell
 from balsadb.kv.checkpoint import SLICE_KEYS, Base, Checkpoint
 from balsadb.kv.deadlines import Deadlines
 from balsadb.kv.discarded import Discarded
+from balsadb.kv.layers import Layer
 from balsadb.kv.merging import merged, outside
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, Value
@@ -119,6 +120,7 @@ class DeltaStore(Records):
         self._unmarked = self.complete or self.catching_up
         """True when some key that was set since the newest checkpoint may have no mark."""
         self._changes: dict[bytes, Cell | None] = {}
+        self._layer = Layer(self._changes)
         self._blind: set[bytes] = set()
         self.changed_bytes = 0
         """Bytes of keys and values written since the newest checkpoint."""
@@ -268,6 +270,7 @@ class DeltaStore(Records):
         self._discard_all()
         self._present.clear()
         self._changes, self._blind, self._leaving, self._read = {}, set(), {}, {}
+        self._layer = Layer(self._changes)
         self._sifted = None
         self._cached.clear()
         self._cached_bytes = self._cached_keys = self._read_bytes = self._count = 0
@@ -319,7 +322,7 @@ class DeltaStore(Records):
         """Yield all records in the order of their keys' bytes. Nothing may change meanwhile."""
         changed: dict[bytes, Cell | None] = {}
         for layer in self._layers():
-            changed.update(layer)
+            changed.update(layer.changes)
         base = iter(()) if self._clears else self.base.sorted_items()
         changes = [(key, None if cell is None else cell.record()) for key, cell in sorted(changed.items())]
         items = merged(base, iter(changes))
@@ -333,14 +336,14 @@ class DeltaStore(Records):
             ranges = checkpoint.dropped if checkpoint.cleared else ranges + checkpoint.dropped
         return self._dropped if self.cleared else ranges + self._dropped
 
-    def _layers(self) -> list[dict[bytes, Cell | None]]:
+    def _layers(self) -> list[Layer]:
         """Return what is not in the base, oldest first; without what was cleared away."""
-        layers: list[dict[bytes, Cell | None]] = []
+        layers: list[Layer] = []
         for checkpoint in self.checkpoints:
             if checkpoint.cleared:
                 layers.clear()
-            layers.append(checkpoint.changes)
-        return [self._changes] if self.cleared else [*layers, self._changes]
+            layers.append(checkpoint.layer)
+        return [self._layer] if self.cleared else [*layers, self._layer]
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return up to `count` keys from `start` on, each with its deadline or 0, and where to go on.
@@ -348,15 +351,10 @@ class DeltaStore(Records):
         None for the latter when there are no more. Fewer than `count` keys don't mean that there are no more.
         """
         found, upper = ([], None) if self._clears else self.base.slice(start, count)
-        keys = dict(found)
-        for layer in self._layers():
-            for key, cell in layer.items():
-                if key >= start and (upper is None or key < upper):
-                    if cell is None:
-                        keys.pop(key, None)
-                    else:
-                        keys[key] = cell.deadline_ms
-        some = nsmallest(count + 1, keys) if len(keys) > 4 * count else sorted(keys)
+        keys, layers = dict(found), self._layers()
+        for at, layer in enumerate(layers):
+            layer.lay_over(keys, start, upper, count + 1, layers[at + 1 :])
+        some = sorted(keys)
         if len(some) > count:
             return [(key, keys[key]) for key in some[:count]], some[count]
         return [(key, keys[key]) for key in some], upper
@@ -366,9 +364,9 @@ class DeltaStore(Records):
         stand in."""
         greatest = None if self._clears else self.base.last_key(end)
         for layer in self._layers():
-            for key in layer:
-                if key < end and (greatest is None or key > greatest):
-                    greatest = key
+            keys = layer.keys()
+            if before := bisect_left(keys, end):
+                greatest = max(keys[before - 1], greatest or b"")
         return greatest
 
     # ------------------------------------------------------------ from the base
@@ -428,6 +426,7 @@ class DeltaStore(Records):
         )
         self._unmarked = self.complete or self.catching_up
         self._changes, self._blind, self.changed_bytes, self.cleared = {}, set(), 0, False
+        checkpoint.layer, self._layer = self._layer, Layer(self._changes)
         self._dropped = []
         self._epoch += 1
         self.checkpoints.append(checkpoint)

@@ -147,20 +147,22 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     """Return from where on how many keys a command looks at; None for commands that do no such thing."""
+    database = 0
     if argv and argv[0] == ASKED:
-        argv = argv[ASKED_WORDS:]
-    if not argv or len(argv[0]) > len(b"SCAN"):
+        database, argv = int(argv[ASKED_WORDS - 1]), argv[ASKED_WORDS:]
+    if len(argv) < 2 or len(argv[0]) > len(b"SCAN"):
         return None
     match argv[0].upper():
-        case b"SCAN":
-            cursor = _cursor(argv[1]) if len(argv) > 1 else None
-            return (
-                None if cursor is None else (space.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX)
-            )
+        case b"SCAN" if (cursor := _cursor(argv[1])) is not None:
+            start, count = space.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX
         case b"KEYS" if len(argv) == 2 and len(argv[1]) <= PATTERN_BYTES_MAX:
-            return Glob(argv[1]).prefix, KEYS_MAX
+            start, count = Glob(argv[1]).prefix, KEYS_MAX
         case _:
             return None
+    space.select(database)
+    name = space.name(start)
+    space.select(0)
+    return name, count
 
 
 def _looking(
