@@ -23,6 +23,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "node": "nodejs",  # runs Redis clients in JavaScript
     "npm": "npm",  # installs them
     "openssl": "openssl",  # makes certificates
+    "prometheus-redis-exporter": "prometheus-redis-exporter",  # reads INFO
     "promtool": "prometheus",  # runs the alert rules
     "redis-benchmark": "redis-tools",
     "redis-cli": "redis-tools",

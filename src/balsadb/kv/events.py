@@ -478,6 +478,8 @@ def tell_misses(space: Keyspace, argv: list[bytes]) -> None:
     """Publish which keys a read does not find, at the node that answers it."""
     command = lookup(argv[0])
     if command is not None and command.name != b"OBJECT":
+        space.observed.reading = False  # the command looks, too
         for place in key_places(command.specs, argv):
             if space.get(argv[place]) is None:
                 space.notify(MISS, b"keymiss", argv[place])
+        space.observed.reading = True

@@ -132,15 +132,19 @@ def run_batch(
     space.spent = 0
     replies: list[Reply] = []
     position = 0
-    stopwatch = space.observed.stopwatch
+    observed = space.observed
+    observed.reading, stopwatch = False, observed.stopwatch
     if stopwatch is not None:
         stopwatch.begin()
     for slot, argv in reads:
         position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
+        observed.reading = True
         replies.append(run_read(space, argv))
+        observed.reading = False
         if stopwatch is not None:
             stopwatch.lap(argv)
     _run_for(askers, space, commands, position, len(commands), replies)
+    observed.reading = True
     return replies
 
 

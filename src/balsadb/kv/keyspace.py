@@ -214,7 +214,8 @@ class Keyspace:
         name = key if not self._prefix and key < FIRST_OTHER else self.name(key)
         record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
-            return None
+            record = None
+        self.observed.count(record is not None)
         return record
 
     def string(self, key: bytes) -> StringRecord | None:
@@ -228,6 +229,7 @@ class Keyspace:
         """Return the value of a string, or None. Raises Refused when the key holds something else."""
         if not self._overdue and not self._prefix and key < FIRST_OTHER:
             value = self.records.value(key)
+            self.observed.count(value is not None)
         else:
             record = self.get(key)
             value = None if record is None else record[0]
@@ -399,6 +401,7 @@ class Keyspace:
         else."""
         if not self._overdue:
             value = self.records.value(self.name(key))
+            self.observed.count(value is not None)
         else:
             record = self.get(key)
             value = None if record is None else record[0]
@@ -516,6 +519,7 @@ class Keyspace:
         self.select(database)
         if deadline_of(record) == deadline_ms:
             self._remove(name, record)
+            self.observed.expired += 1
             self.notify(EXPIRED, b"expired", self._key(name))
         elif has_deadlines(record[0]):
             self._expire_fields(name, now_ms)

@@ -78,8 +78,12 @@ class Observed:
         "awaited",
         "changes",
         "every",
+        "expired",
         "following",
+        "hits",
         "messages",
+        "misses",
+        "reading",
         "reads",
         "stopwatch",
         "tracking",
@@ -105,6 +109,10 @@ class Observed:
         """True when a whole database was emptied or exchanged: no name need mean the same key as before."""
         self.messages: list[Publication] = []
         """What was published."""
+        self.reading = True
+        """False while a key is looked up for another reason than a client's read."""
+        self.hits = self.misses = self.expired = 0
+        """Since the start: keys that reads have found and not found, and keys that have expired."""
         self.stopwatch: Stopwatch | None = None
         """Times the commands; None: their time does not matter. A transaction has no own one."""
 
@@ -121,6 +129,15 @@ class Observed:
         if self.every or name in self.awaited:
             first = self.changes.get(name)
             self.changes[name] = (position if first is None else first[0]), position
+
+    def count(self, found: bool) -> None:
+        """Count a look at a key, if a read takes it."""
+        if not self.reading:
+            return
+        if found:
+            self.hits += 1
+        else:
+            self.misses += 1
 
     def disown(self) -> None:
         """Let what was noted so far be no command's work."""

@@ -20,7 +20,7 @@ KEYS = (
         "a read removes a key that is due",
         "S6",
         f"{_EXPIRING}::test_more_than_an_entry_removes_reads_as_absent_at_once_and_goes_with_the_next_ones",
-        ("kv.keyspace:Keyspace.get", "return None", "return self.records.remove(key)"),
+        ("kv.keyspace:Keyspace.get", "record = None", "record = self.records.remove(key)"),
     ),
     scripted(
         "what is due and not removed yet is still there",

@@ -186,7 +186,7 @@ class Introspection:
     def tallies(self) -> dict[str, int]:
         """Return what INFO shows beside the node's status, by its names."""
         parts, samples = self.parts, self.history.samples
-        subscriptions = parts.listener.subscriptions
+        subscriptions, observed = parts.listener.subscriptions, parts.replica.machine.observed
         return {
             "maxclients": parts.listener.clients_max,
             "mem_clients_normal": parts.listener.buffers.total_bytes,
@@ -194,6 +194,9 @@ class Introspection:
             "instantaneous_ops_per_sec": round(samples[-1].commands_per_second) if samples else 0,
             "rejected_connections": parts.listener.connections_refused,
             "total_error_replies": sum(parts.listener.counts.codes.values()),
+            "expired_keys": observed.expired,
+            "keyspace_hits": observed.hits,
+            "keyspace_misses": observed.misses,
             "pubsub_channels": subscriptions.count(Kind.CHANNEL),
             "pubsub_patterns": subscriptions.count(Kind.PATTERN),
             "pubsubshard_channels": subscriptions.count(Kind.SHARD),

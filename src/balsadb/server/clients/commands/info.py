@@ -27,6 +27,9 @@ _PAGE_BYTES: Final = resource.getpagesize()
 _TALLIES: Final = (
     "instantaneous_ops_per_sec",
     "rejected_connections",
+    "expired_keys",
+    "keyspace_hits",
+    "keyspace_misses",
     "pubsub_channels",
     "pubsub_patterns",
     "pubsubshard_channels",
