@@ -12,6 +12,7 @@ from contextlib import suppress
 import pytest
 
 from balsadb import BlockingClerk
+from balsadb.cli.main import app
 from balsadb.testing import LocalCluster
 
 PATIENCE_SECONDS = 30.0
@@ -169,3 +170,27 @@ def test_a_prompt_outlives_the_leader(cluster, tmp_path):
     assert "RPUSH jobs one" in kept
     assert "secret" not in kept
     assert (tmp_path / "history").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "variable", "path", "database"),
+    [(["--db", "3"], "4", "/5", 3), ([], "4", "/5", 4), ([], "", "/5", 5), (["-n", "0"], "", "/5", 0)],
+)
+def test_the_shell_and_single_commands_choose_the_same_database(
+    cluster, monkeypatch, capsysbinary, flags, variable, path, database
+):
+    monkeypatch.setenv("BALSADB_DB", variable)
+
+    def says(command, *words):
+        app(
+            [command, "--servers", f"redis://{cluster.servers[0]}{path}", *flags, *words],
+            standalone_mode=False,
+        )
+        return capsysbinary.readouterr().out
+
+    with BlockingClerk(cluster.servers, db=database) as clerk:
+        says("put", "chosen", "a")
+        says("append", "chosen", "b")
+        assert clerk.get("chosen") == b"ab"
+        assert says("get", "chosen") == says("shell", "GET", "chosen") == b"ab\n"
+        assert says("del", "chosen") == b"1\n"

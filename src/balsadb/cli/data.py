@@ -24,33 +24,35 @@ T = TypeVar("T")
 ONE_CALL = ClerkOptions(prefer_leader=False, discover=False, fail_fast=True)
 
 
-def get(contact: Contact, seconds: float, key: str) -> bool:
+def get(contact: Contact, seconds: float, database: int | None, key: str) -> bool:
     """Print a key's value. False: there is no such key."""
-    value = _once(contact, seconds, lambda clerk: clerk.get(os.fsencode(key)))
+    value = _once(contact, seconds, database, lambda clerk: clerk.get(os.fsencode(key)))
     if value is None:
         return False
     sys.stdout.buffer.write(value + b"\n")
     return True
 
 
-def put(contact: Contact, seconds: float, key: str, value: str) -> None:
+def put(contact: Contact, seconds: float, database: int | None, key: str, value: str) -> None:
     """Set a key to a value."""
-    _once(contact, seconds, lambda clerk: clerk.put(os.fsencode(key), os.fsencode(value)))
+    _once(contact, seconds, database, lambda clerk: clerk.put(os.fsencode(key), os.fsencode(value)))
     print("OK")
 
 
-def append(contact: Contact, seconds: float, key: str, value: str) -> None:
+def append(contact: Contact, seconds: float, database: int | None, key: str, value: str) -> None:
     """Append to a value and print its new length."""
-    print(_once(contact, seconds, lambda clerk: clerk.append(os.fsencode(key), os.fsencode(value))))
+    print(_once(contact, seconds, database, lambda clerk: clerk.append(os.fsencode(key), os.fsencode(value))))
 
 
-def delete(contact: Contact, seconds: float, keys: list[str]) -> None:
+def delete(contact: Contact, seconds: float, database: int | None, keys: list[str]) -> None:
     """Delete keys and print how many there were."""
-    print(_once(contact, seconds, lambda clerk: clerk.delete(*map(os.fsencode, keys))))
+    print(_once(contact, seconds, database, lambda clerk: clerk.delete(*map(os.fsencode, keys))))
 
 
-def _once(contact: Contact, seconds: float, operation: Callable[[BlockingClerk], T]) -> T:
-    with make_clerk(BlockingClerk, contact, seconds, options=ONE_CALL) as clerk:
+def _once(
+    contact: Contact, seconds: float, database: int | None, operation: Callable[[BlockingClerk], T]
+) -> T:
+    with make_clerk(BlockingClerk, contact, seconds, database, options=ONE_CALL) as clerk:
         try:
             return operation(clerk)
         except (NotApplied, OutcomeUnknown) as error:

@@ -25,6 +25,16 @@ Seconds = Annotated[
     float,
     typer.Option("--timeout", metavar="SECONDS", envvar="BALSADB_TIMEOUT", min=0.01, help="How long to try."),
 ]
+Database = Annotated[
+    int | None,
+    typer.Option(
+        "-n",
+        "--db",
+        envvar="BALSADB_DB",
+        min=0,
+        help="The database.  [default: that of a URL in --servers, or 0]",
+    ),
+]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
 
 _TLS_FLAGS = {

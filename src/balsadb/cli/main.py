@@ -14,7 +14,7 @@ import typer
 from balsadb.cli.bench.command import bench
 from balsadb.cli.contact import Contact, with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
-from balsadb.cli.flags import Json, Seconds
+from balsadb.cli.flags import Database, Json, Seconds
 from balsadb.cli.member import command as member
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
@@ -109,9 +109,7 @@ def shell(
     command: Annotated[
         list[str] | None, typer.Argument(metavar="[COMMAND [ARGUMENT]...]", show_default=False)
     ] = None,
-    db: Annotated[
-        int, typer.Option("-n", "--db", envvar="BALSADB_DB", min=0, help="The database to begin with.")
-    ] = 0,
+    db: Database = None,
     errors: Annotated[
         bool,
         typer.Option(
@@ -138,7 +136,7 @@ def shell(
 
 @app.command()
 @with_contact
-def get(key: Key, contact: Contact, timeout: Seconds = 10.0) -> None:
+def get(key: Key, contact: Contact, db: Database = None, timeout: Seconds = 10.0) -> None:
     """Print the value of a key.
 
     Without such a key it prints nothing and ends with status 1. Status 3 means that this could not be found
@@ -150,14 +148,14 @@ def get(key: Key, contact: Contact, timeout: Seconds = 10.0) -> None:
     from balsadb.cli import data
 
     with sentences(NO_ANSWER):
-        found = data.get(contact, timeout, key)
+        found = data.get(contact, timeout, db, key)
     if not found:
         raise typer.Exit(FAILED)
 
 
 @app.command()
 @with_contact
-def put(key: Key, value: Value, contact: Contact, timeout: Seconds = 10.0) -> None:
+def put(key: Key, value: Value, contact: Contact, db: Database = None, timeout: Seconds = 10.0) -> None:
     """Set a key to a value.
 
     \b
@@ -166,12 +164,12 @@ def put(key: Key, value: Value, contact: Contact, timeout: Seconds = 10.0) -> No
     """
     from balsadb.cli import data
 
-    data.put(contact, timeout, key, value)
+    data.put(contact, timeout, db, key, value)
 
 
 @app.command()
 @with_contact
-def append(key: Key, value: Value, contact: Contact, timeout: Seconds = 10.0) -> None:
+def append(key: Key, value: Value, contact: Contact, db: Database = None, timeout: Seconds = 10.0) -> None:
     """Append to the value of a key and print its new length.
 
     \b
@@ -179,7 +177,7 @@ def append(key: Key, value: Value, contact: Contact, timeout: Seconds = 10.0) ->
     """
     from balsadb.cli import data
 
-    data.append(contact, timeout, key, value)
+    data.append(contact, timeout, db, key, value)
 
 
 @app.command(name="del")
@@ -187,6 +185,7 @@ def append(key: Key, value: Value, contact: Contact, timeout: Seconds = 10.0) ->
 def delete(
     keys: Annotated[list[str], typer.Argument(metavar="KEY", show_default=False)],
     contact: Contact,
+    db: Database = None,
     timeout: Seconds = 10.0,
 ) -> None:
     """Delete keys and print how many of them there were.
@@ -196,7 +195,7 @@ def delete(
     """
     from balsadb.cli import data
 
-    data.delete(contact, timeout, keys)
+    data.delete(contact, timeout, db, keys)
 
 
 @app.command()
@@ -446,9 +445,14 @@ def inspect(
         typer.Option("--types", envvar="BALSADB_TYPES", help="Count keys, elements and bytes of each type."),
     ] = False,
     db: Annotated[
-        int,
-        typer.Option(envvar="BALSADB_DB", min=0, max=15, help="The database that --keys and --get look at."),
-    ] = 0,
+        int | None,
+        typer.Option(
+            envvar="BALSADB_DB",
+            min=0,
+            max=15,
+            help="The database that --keys and --get look at.  [default: 0]",
+        ),
+    ] = None,
     as_json: Json = False,
 ) -> None:
     """Show what a data directory holds: identity, log, state, damage. Never writes; the node may run.
@@ -466,9 +470,9 @@ def inspect(
     from balsadb.cli import inspect as commands
 
     if get is not None:
-        sound = commands.get(directory, get, db)
+        sound = commands.get(directory, get, db or 0)
     elif keys or prefix:
-        commands.keys(directory, prefix, db)
+        commands.keys(directory, prefix, db or 0)
         sound = True
     elif types:
         commands.types(directory, as_json)

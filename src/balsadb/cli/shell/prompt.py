@@ -19,6 +19,7 @@ from balsadb.cli.output import say
 from balsadb.cli.shell.answers import plain, quoted, shown
 from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
+from balsadb.client.servers import find_target
 from balsadb.errors import BalsaError, NotApplied
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.resp.inline import split_arguments
@@ -39,8 +40,10 @@ REFRESH_SECONDS: Final = 1.0
 """How often the watched values are read."""
 
 
-def shell(contact: Contact, seconds: float, database: int, command: list[str]) -> bool:
+def shell(contact: Contact, seconds: float, database: int | None, command: list[str]) -> bool:
     """Run one command, or all that standard input has, or those that are typed. False: one has failed."""
+    if database is None:
+        database = find_target(contact.servers).database
     with closing(Conversation(contact, seconds, database)) as conversation:
         if command:
             return _run_plainly(conversation, [os.fsencode(word) for word in command])
