@@ -375,3 +375,28 @@ def test_functions_that_are_refused_and_databases_that_are_left_are_named(cluste
     assert done.returncode == 1
     assert "not copied: the functions: ERR Function same already exists" in done.stderr
     assert "Database 5 has keys here and none in the Redis" in done.stdout
+
+
+@pytest.mark.parametrize("mended", [False, True])
+def test_failures_beyond_those_that_are_remembered_are_counted(
+    cluster, old, new, monkeypatch, capsys, mended
+):
+    """The import fails also when all keys that it remembers have gone from the Redis."""
+    monkeypatch.setattr(importing, "FAILED_MAX", 2)
+    monkeypatch.setattr(copying, "WHOLE_BYTES_MAX", 1)
+    monkeypatch.setattr(slices, "VALUE_BYTES_MAX", 1)
+    old.mset(dict.fromkeys("abcde", "too long"))
+    catch_up_groups = importing.Importer.catch_up_groups
+
+    def look(importer):
+        assert len(importer.failed) <= 2
+        if mended and importer.failed:
+            old.delete(*[key for _, key in importer.failed])
+            importer.catch_up()
+        return catch_up_groups(importer)
+
+    monkeypatch.setattr(importing.Importer, "catch_up_groups", look)
+    assert not importing.import_(url_of(old), Contact(cluster.servers[0]), 10.0, False, False)
+    said = capsys.readouterr().err
+    assert "Failures beyond the 2 keys that are remembered: " in said
+    assert said.count("not copied") == (0 if mended else 2)

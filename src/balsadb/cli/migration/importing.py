@@ -49,6 +49,8 @@ FEW: Final = 1_000
 """So few changed keys end these rounds."""
 STREAMS_MAX: Final = 100_000
 """Streams with consumer groups that are remembered. With more a switch-over compares everything."""
+FAILED_MAX: Final = 10_000
+"""Keys that are remembered as not copied. Further failures are only counted, and the import fails."""
 NO_FUNCTIONS_BYTES: Final = 10
 """A dump without functions has only a version and a checksum."""
 SHOWN: Final = 10
@@ -76,6 +78,8 @@ class Importer:
         """Database and key of streams with consumer groups: XREADGROUP, XACK and XCLAIM cause no events."""
         self.failed: dict[tuple[int, bytes], str] = {}
         """By database: keys that can't be here what they are there, and why."""
+        self.more_failures = 0
+        """Those for which `failed` had no room. Whether their keys have come since is not known."""
 
     # ------------------------------------------------------------------------ steps
 
@@ -247,7 +251,11 @@ class Importer:
         self._seen.add(database)
         for key in outcome.keys if self.failed else ():
             self.failed.pop((database, key), None)
-        self.failed.update({(database, key): reason for key, reason in outcome.failed.items()})
+        for key, reason in outcome.failed.items():
+            if len(self.failed) < FAILED_MAX:
+                self.failed[database, key] = reason
+            else:
+                self.more_failures += 1
         if len(self._streams) < STREAMS_MAX:
             self._streams.update((database, key) for key in outcome.streams)
 
@@ -359,6 +367,13 @@ def _conclude(importer: Importer, source: Source, differed: int, refusal: str) -
         say(printable(f"not copied: {key.decode(errors='backslashreplace')}: {reason}"), error=True)
     if importer.failed:
         say(f"{len(importer.failed):,} of {keys:,} keys can't be the same here.", error=True)
+    if importer.more_failures:
+        say(
+            f"Failures beyond the {FAILED_MAX:,} keys that are remembered: {importer.more_failures:,}. "
+            "--continue compares all keys again.",
+            error=True,
+        )
+    if importer.failed or importer.more_failures:
         return False
     if differed:
         say(f"{keys:,} keys are here. Clients still change them in the Redis: {differed:,} just now.")
