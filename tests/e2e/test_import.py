@@ -14,7 +14,7 @@ import redis as redis_py
 
 from balsadb import BlockingClerk
 from balsadb.cli.contact import Contact
-from balsadb.cli.migration import copying, files, importing, slices
+from balsadb.cli.migration import copying, file, files, importing, slices
 from balsadb.cli.migration.source import Source
 from balsadb.errors import DataError, UsageError
 from balsadb.testing import LocalCluster
@@ -400,3 +400,22 @@ def test_failures_beyond_those_that_are_remembered_are_counted(
     said = capsys.readouterr().err
     assert "Failures beyond the 2 keys that are remembered: " in said
     assert said.count("not copied") == (0 if mended else 2)
+
+
+@pytest.mark.parametrize("summed", [8, 13, 1_000])
+def test_nothing_comes_of_a_file_that_is_cut_or_changed(cluster, old, new, tmp_path, monkeypatch, summed):
+    monkeypatch.setattr(file, "_SUMMED_BYTES", summed)
+    monkeypatch.setattr(files, "SCANNED", 1)
+    old.mset({"a": "hello", "b": "world"})
+    old.save()
+    path, contact = tmp_path / "dump.rdb", Contact(cluster.servers[0])
+    saved = path.read_bytes()
+    for damaged in [saved.replace(b"hello", b"jello"), *[saved[:end] for end in range(5, len(saved))]]:
+        path.write_bytes(damaged)
+        with pytest.raises(DataError, match="it is damaged"):
+            files.import_file(str(path), contact, 10.0, True)
+    assert new.dbsize() == 0
+    for sound in saved, saved[:-8] + bytes(8), saved + b"more":
+        path.write_bytes(sound)
+        files.import_file(str(path), contact, 10.0, False)
+        assert new.delete("a", "b") == 2

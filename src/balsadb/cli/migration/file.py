@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO, Final, NamedTuple, cast
 
 from balsadb.errors import DataError, UsageError
+from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import VERSION_MAX, seal, write_length, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
@@ -23,6 +24,10 @@ _COMPRESSED: Final = 3
 _END, _DATABASE, _SECONDS, _MILLISECONDS, _SIZES, _FACT = 0xFF, 0xFE, 0xFD, 0xFC, 0xFB, 0xFA
 _FREQUENCY, _IDLE, _FUNCTION, _SLOT = 0xF9, 0xF8, 0xF5, 0xF4
 _FOOTER_BYTES: Final = 10
+_HEADER_BYTES: Final = len(MAGIC) + 4
+_FIRST_WITH_CHECKSUM: Final = 5
+_SUMMED_BYTES: Final = 256 * 1024
+"""Bytes of a file that go into its checksum at a time."""
 
 
 class Stored(NamedTuple):
@@ -113,22 +118,52 @@ _STREAMS: Final = {15: 1, 19: 2, 21: 3}
 
 
 def read_file(path: Path, progress: Callable[[int], None]) -> Iterator[Stored]:
-    """Yield the keys of a file; `progress` is told how many bytes were read. Raises DataError."""
+    """Yield the keys of a file; `progress` is told how many bytes were read.
+
+    Raises DataError; for a file that is cut off or does not match its checksum, before the first key.
+    """
     with open(path, "rb") as opened:
         if opened.read(len(MAGIC)) != MAGIC:
             raise UsageError(f"{path} is not a file of Redis: it does not begin with REDIS")
-        version = int(opened.read(4))
+        digits = opened.read(4)
+        if len(digits) < 4 or not digits.isdigit():
+            raise _damaged(path, len(MAGIC), "it has no version")
+        version = int(digits)
         if version > VERSION_MAX:
             raise UsageError(f"{path} was written by a later Redis than 7.4 (RDB version {version})")
         with mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as data:
             file = _File(data)
-            file.skip(len(MAGIC) + 4)
+            file.skip(_HEADER_BYTES)
             try:
+                if not _matches_checksum(data, len(data)):
+                    _check(file, data, version)
+                    file = _File(data)
+                    file.skip(_HEADER_BYTES)
                 yield from _read(file, data, version, progress)
             except (BadPayloadError, IndexError) as error:
-                raise DataError(
-                    str(path), file.at, f"it is damaged: {error}", "Have the Redis save again"
-                ) from error
+                raise _damaged(path, file.at, str(error)) from error
+
+
+def _damaged(path: Path, offset: int, problem: str) -> DataError:
+    return DataError(str(path), offset, f"it is damaged: {problem}", "Have the Redis save again")
+
+
+def _check(file: _File, data: mmap.mmap, version: int) -> None:
+    """Go through a file that does not end with its checksum: it may have none, or more behind it."""
+    for _ in _read(file, data, version, lambda _: None):
+        pass
+    if version >= _FIRST_WITH_CHECKSUM and file.number(8) and not _matches_checksum(data, file.at):
+        raise BadPayloadError("its checksum is wrong")
+
+
+def _matches_checksum(data: mmap.mmap, end: int) -> bool:
+    """Tell whether the eight bytes before `end` are the checksum of all before them."""
+    # Then the checksum of all, with them, is 0. That of one part goes on in the first bytes of the next.
+    found = 0
+    for start in range(0, end, _SUMMED_BYTES):
+        part = data[start : min(end, start + _SUMMED_BYTES)].ljust(8, b"\0")
+        found = checksum((int.from_bytes(part[:8], "little") ^ found).to_bytes(8, "little") + part[8:])
+    return found == 0
 
 
 def _read(file: _File, data: mmap.mmap, version: int, progress: Callable[[int], None]) -> Iterator[Stored]:
