@@ -419,3 +419,23 @@ def test_nothing_comes_of_a_file_that_is_cut_or_changed(cluster, old, new, tmp_p
         path.write_bytes(sound)
         files.import_file(str(path), contact, 10.0, False)
         assert new.delete("a", "b") == 2
+
+
+def test_functions_come_from_a_file(cluster, old, new, tmp_path):
+    old.function_load("#!lua name=saved\nredis.register_function('seven', function() return 7 end)")
+    old.save()
+    files.import_file(str(tmp_path / "dump.rdb"), Contact(cluster.servers[0]), 10.0, False)
+    assert new.fcall("seven", 0) == 7
+
+
+def url_without(client, *rights):
+    """Return the URL for a user who may do all but something."""
+    client.execute_command("ACL", "SETUSER", "few", "reset", "on", ">secret", "+@all", "~*", "&*", *rights)
+    return f"redis://few:secret@127.0.0.1:{port_of(client)}"
+
+
+def test_functions_that_the_user_may_not_read_are_named(cluster, old, new, capsys):
+    assert not importing.import_(
+        url_without(old, "-function"), Contact(cluster.servers[0]), 10.0, False, False
+    )
+    assert "not copied: the functions: NOPERM" in capsys.readouterr().err

@@ -117,8 +117,10 @@ _FORMS: Final = {
 _STREAMS: Final = {15: 1, 19: 2, 21: 3}
 
 
-def read_file(path: Path, progress: Callable[[int], None]) -> Iterator[Stored]:
+def read_file(path: Path, progress: Callable[[int], None], libraries: list[bytes]) -> Iterator[Stored]:
     """Yield the keys of a file; `progress` is told how many bytes were read.
+
+    The code of its functions is added to `libraries`.
 
     Raises DataError; for a file that is cut off or does not match its checksum, before the first key.
     """
@@ -139,7 +141,7 @@ def read_file(path: Path, progress: Callable[[int], None]) -> Iterator[Stored]:
                     _check(file, data, version)
                     file = _File(data)
                     file.skip(_HEADER_BYTES)
-                yield from _read(file, data, version, progress)
+                yield from _read(file, data, version, progress, libraries)
             except (BadPayloadError, IndexError) as error:
                 raise _damaged(path, file.at, str(error)) from error
 
@@ -150,7 +152,7 @@ def _damaged(path: Path, offset: int, problem: str) -> DataError:
 
 def _check(file: _File, data: mmap.mmap, version: int) -> None:
     """Go through a file that does not end with its checksum: it may have none, or more behind it."""
-    for _ in _read(file, data, version, lambda _: None):
+    for _ in _read(file, data, version, lambda _: None, []):
         pass
     if version >= _FIRST_WITH_CHECKSUM and file.number(8) and not _matches_checksum(data, file.at):
         raise BadPayloadError("its checksum is wrong")
@@ -166,7 +168,9 @@ def _matches_checksum(data: mmap.mmap, end: int) -> bool:
     return found == 0
 
 
-def _read(file: _File, data: mmap.mmap, version: int, progress: Callable[[int], None]) -> Iterator[Stored]:
+def _read(
+    file: _File, data: mmap.mmap, version: int, progress: Callable[[int], None], libraries: list[bytes]
+) -> Iterator[Stored]:
     database = date_ms = 0
     while (what := file.take(1)[0]) != _END:
         if what == _DATABASE:
@@ -175,10 +179,10 @@ def _read(file: _File, data: mmap.mmap, version: int, progress: Callable[[int], 
             date_ms = file.number(4) * 1000
         elif what == _MILLISECONDS:
             date_ms = file.number(8)
-        elif what in (_SIZES, _FACT, _FREQUENCY, _IDLE, _FUNCTION, _SLOT):
-            file.skip_parts(
-                {_SIZES: "ll", _FACT: "ss", _IDLE: "l", _FUNCTION: "s", _SLOT: "lll"}.get(what, "")
-            )
+        elif what == _FUNCTION:
+            libraries.append(file.string())
+        elif what in (_SIZES, _FACT, _FREQUENCY, _IDLE, _SLOT):
+            file.skip_parts({_SIZES: "ll", _FACT: "ss", _IDLE: "l", _SLOT: "lll"}.get(what, ""))
             file.skip(what == _FREQUENCY)
         else:
             key, start = file.string(), file.at

@@ -34,11 +34,12 @@ WITHOUT_LIMIT: Final = 2**62
 
 
 def import_file(path: str, contact: Contact, seconds: float, goes_on: bool) -> None:
-    """Write the keys of a file into a cluster."""
+    """Write the keys and functions of a file into a cluster."""
     count = 0
+    libraries: list[bytes] = []
     with show_progress() as progress:
         task = progress.add_task("copied", total=os.path.getsize(path))
-        stored = read_file(Path(path), lambda at: progress.update(task, completed=at))
+        stored = read_file(Path(path), lambda at: progress.update(task, completed=at), libraries)
         for database, keys in groupby(stored, attrgetter("database")):
             if database >= DATABASES:
                 raise UsageError(
@@ -51,6 +52,12 @@ def import_file(path: str, contact: Contact, seconds: float, goes_on: bool) -> N
                     )
                 count += sum(_restore(clerk, group) for group in _groups(keys))
     say(f"{count:,} keys are here.")
+    with closing(make_clerk(BlockingClerk, contact, seconds, 0)) as clerk:
+        for code in libraries:
+            try:
+                clerk.execute("FUNCTION", "LOAD", "REPLACE", code)
+            except CommandError as error:
+                raise CommandError(f"not copied: the functions: {error}") from None
 
 
 def _groups(keys: Iterator[Stored]) -> Iterator[list[Stored]]:

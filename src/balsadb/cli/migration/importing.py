@@ -171,8 +171,8 @@ class Importer:
         """Copy the libraries of functions, if the Redis knows some; return why that can't be, or nothing."""
         try:
             payload = self._source.ask("FUNCTION", "DUMP")
-        except CommandError:
-            return ""  # before Redis 7.0
+        except CommandError as error:
+            return str(error) if error.code == "NOPERM" else ""  # unknown before Redis 7.0
         if len(payload) <= NO_FUNCTIONS_BYTES:
             return ""
         try:
