@@ -16,7 +16,8 @@ from balsadb import BlockingClerk
 from balsadb.cli.contact import Contact
 from balsadb.cli.migration import copying, file, files, importing, slices
 from balsadb.cli.migration.source import Source
-from balsadb.errors import DataError, UsageError
+from balsadb.client.credentials import make_credentials
+from balsadb.errors import CommandError, DataError, UsageError
 from balsadb.testing import LocalCluster
 from real_redis import real_redis
 
@@ -439,3 +440,15 @@ def test_functions_that_the_user_may_not_read_are_named(cluster, old, new, capsy
         url_without(old, "-function"), Contact(cluster.servers[0]), 10.0, False, False
     )
     assert "not copied: the functions: NOPERM" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("rights", ["-dump", "-pexpiretime -pttl"])
+def test_a_right_that_is_missing_is_named(cluster, old, new, tmp_path, rights):
+    old.set("a", "1")
+    with pytest.raises(CommandError, match="NOPERM"):
+        importing.import_(url_without(old, *rights.split()), Contact(cluster.servers[0]), 10.0, False, False)
+    new.set("a", "1")
+    contact = Contact(url_without(new, *rights.split()), make_credentials("few", "secret"))
+    with pytest.raises(CommandError, match="NOPERM"):
+        files.export(str(tmp_path / "out.rdb"), contact, 10.0)
+    assert not list(tmp_path.glob("out.*"))

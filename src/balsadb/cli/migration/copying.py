@@ -130,6 +130,9 @@ class Copier:
                 return dates
             self._tells_dates = False
         left = self._source.ask_all([["PTTL", key] for key in keys])
+        for time in left:
+            if isinstance(time, CommandError):
+                raise time
         seconds, micros = self._source.ask("TIME")
         now_ms = int(seconds) * 1000 + int(micros) // 1000
         return [now_ms + time if time > 0 else -1 for time in left]

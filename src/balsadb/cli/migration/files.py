@@ -133,6 +133,10 @@ def _export_database(clerk: BlockingClerk, database: int, writer: Writer, done: 
             pipeline.execute("DUMP", key).execute("PEXPIRETIME", key)
         answers = pipeline.run() if keys else []
         for key, payload, date_ms in zip(keys, answers[::2], answers[1::2], strict=True):
+            if isinstance(payload, CommandError) and payload.code == "NOPERM":
+                raise payload
+            if isinstance(date_ms, CommandError):
+                raise date_ms
             if isinstance(payload, CommandError):  # it has too many elements for one answer
                 payload = dump(slices.read(clerk.execute("TYPE", key).decode(), clerk.execute, key))
             if payload is not None:
