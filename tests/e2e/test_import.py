@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from contextlib import closing, contextmanager
 
 import pytest
@@ -15,7 +16,7 @@ import redis as redis_py
 from balsadb import BlockingClerk
 from balsadb.cli.contact import Contact
 from balsadb.cli.migration import copying, file, files, importing, slices
-from balsadb.cli.migration.source import Source
+from balsadb.cli.migration.source import ANSWER_SECONDS, Source
 from balsadb.client.credentials import make_credentials
 from balsadb.errors import CommandError, DataError, UsageError
 from balsadb.testing import LocalCluster
@@ -452,3 +453,12 @@ def test_a_right_that_is_missing_is_named(cluster, old, new, tmp_path, rights):
     with pytest.raises(CommandError, match="NOPERM"):
         files.export(str(tmp_path / "out.rdb"), contact, 10.0)
     assert not list(tmp_path.glob("out.*"))
+
+
+def test_a_user_without_channels_hears_at_once_that_changes_are_not_followed(cluster, old):
+    source = Source(url_without(old, "resetchannels"))
+    began = time.monotonic()
+    with closing(importing.Importer(source, Contact(cluster.servers[0]), 10.0)) as importer:
+        assert "subscribe" in importer.follow()
+    assert time.monotonic() - began < ANSWER_SECONDS
+    assert old.config_get("notify-keyspace-events") == {"notify-keyspace-events": ""}

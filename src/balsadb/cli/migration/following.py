@@ -34,6 +34,8 @@ class Follower:
         """All events before this moment have arrived."""
         self._counters: list[str | None] = []
         self._has_gap = False
+        self._is_refused = False
+        """Whether the user may not subscribe, so that it is of no use to wait for events."""
 
     def start(self) -> None:
         """Begin. Raises CommandError when this Redis does not let its settings be changed."""
@@ -72,7 +74,8 @@ class Follower:
         """Wait for the events of all changes until now; False when the Redis does not answer."""
         now = time.monotonic()
         with self._lock:
-            return self._lock.wait_for(lambda: self._heard_until >= now, ANSWER_SECONDS)
+            self._lock.wait_for(lambda: self._heard_until >= now or self._is_refused, ANSWER_SECONDS)
+            return self._heard_until >= now
 
     def take(self) -> dict[int, list[bytes]]:
         """Return the keys that were changed since the last call, by database."""
@@ -100,8 +103,11 @@ class Follower:
                     while not self._stopping:
                         self._receive(line)
                         time.sleep(PING_SECONDS)
-            except BalsaError:
-                self._has_gap = True
+            except BalsaError as error:
+                with self._lock:
+                    self._has_gap = True
+                    self._is_refused = isinstance(error, CommandError) and error.code == "NOPERM"
+                    self._lock.notify_all()
                 time.sleep(RETRY_SECONDS)
 
     def _receive(self, line: Line) -> None:
@@ -112,7 +118,7 @@ class Follower:
             self._note(message)
             message = line.receive(time.monotonic() + ANSWER_SECONDS)
         with self._lock:
-            self._heard_until = asked
+            self._heard_until, self._is_refused = asked, False
             self._lock.notify_all()
 
     def _note(self, message: object) -> None:
