@@ -135,3 +135,14 @@ def test_the_state_is_left_as_it_was(state, directory):
     store = StateStore(state, read_only=True)
     assert store.bookkeeping is not None
     store.close()
+
+
+def test_a_backup_that_may_not_be_read_is_not_taken_for_a_damaged_one(state, directory, monkeypatch):
+    save(state, directory, CLUSTER, 2)
+
+    def refuse(*_):
+        raise PermissionError(13, "Permission denied")
+
+    monkeypatch.setattr("balsadb.storage.backup.open", refuse, raising=False)
+    with pytest.raises(StorageError, match="could not open: Permission denied"):
+        find_saved(directory)

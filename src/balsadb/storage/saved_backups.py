@@ -98,7 +98,9 @@ def _look(place: Place, name: str) -> Saved:
     try:
         with place.open(name) as file:
             return Saved(path, BackupReader(file, path).info)
-    except (DataError, StorageError):
+    except (DataError, StorageError) as error:
+        if name.endswith(SUFFIX) and isinstance(error.__cause__, PermissionError):
+            raise  # it may be the newest one, and whole
         return Saved(path, None)
 
 
