@@ -480,3 +480,9 @@ def test_client_commands_import_no_server_parts(arguments, sparing):
 def test_the_commands_asked_of_servers_exist():
     for name in (b"GET", b"SET", b"APPEND", b"DEL", b"RAFT", b"CLUSTER", b"INFO"):
         assert lookup(name) is not None
+
+
+def test_a_file_to_import_that_is_not_there_is_not_taken_for_an_address(run, server, tmp_path):
+    path = tmp_path / "dump.rdb"
+    status, _, said = run("import", str(path))
+    assert (status, said) == (1, f"balsadb: {path}: No such file or directory\n")

@@ -392,7 +392,8 @@ def import_(
     balsadb import redis://:password@old:6379 --follow
     balsadb import dump.rdb
     """
-    if "://" not in source and os.path.isfile(source):
+    is_path = ":" not in source and (os.sep in source or source.endswith(".rdb"))
+    if "://" not in source and (is_path or os.path.isfile(source)):
         from balsadb.cli.migration.files import import_file
 
         import_file(source, contact, timeout, goes_on)
