@@ -376,3 +376,15 @@ def test_inspect_json_has_every_number(run, node):
     assert facts["log"]["hard_state"] == {"term": 1, "vote": 2, "commit": 2}
     assert facts["log"]["segments"][0]["last_index"] == 3
     assert facts["state"] is None
+
+
+def test_a_full_temporary_directory_is_named(run, types, tmp_path, monkeypatch):
+    def full(source, target):
+        raise OSError(28, "No space left on device", source, None, target)
+
+    monkeypatch.setattr("shutil.copyfile", full)
+    flags = "--id", 1, "--cluster", "1=db1:8001", "--data-dir", tmp_path.with_name(f"{tmp_path.name}-new")
+    status, _, said = run("restore", types, *flags)
+    assert status == 1
+    assert "balsadb-restore-" in said
+    assert "No space left on device" in said

@@ -13,7 +13,7 @@ import shutil
 from contextlib import closing
 from datetime import UTC, datetime
 
-from balsadb.errors import DataError, UsageError
+from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.machine import StateMachine
 from balsadb.raft.types import Millis
 from balsadb.storage.backup import Summary, write_backup
@@ -73,7 +73,10 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
 
 def _copy(source: str, target: str) -> None:
     """Copy a table. A link would not do: a state that is written to shortens the tables that it gives up."""
-    shutil.copyfile(source, target)
+    try:
+        shutil.copyfile(source, target)
+    except OSError as error:  # which names the source, also when the disk of the target is full
+        raise StorageError(f"could not copy {source} to {target}: {error.strerror or error}") from error
 
 
 def _check(directory: str, moment: range | None, times: list[Millis]) -> None:
