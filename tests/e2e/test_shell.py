@@ -24,6 +24,12 @@ def cluster():
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def alone():
+    with LocalCluster(nodes=1) as cluster:
+        yield cluster
+
+
 def start(cluster, *arguments, **options):
     """Start a shell that knows one server, and has to find the others."""
     command = [sys.executable, "-m", "balsadb", "shell", "--servers", cluster.running[0].client_address]
@@ -177,18 +183,18 @@ def test_a_prompt_outlives_the_leader(cluster, tmp_path):
     [(["--db", "3"], "4", "/5", 3), ([], "4", "/5", 4), ([], "", "/5", 5), (["-n", "0"], "", "/5", 0)],
 )
 def test_the_shell_and_single_commands_choose_the_same_database(
-    cluster, monkeypatch, capsysbinary, flags, variable, path, database
+    alone, monkeypatch, capsysbinary, flags, variable, path, database
 ):
     monkeypatch.setenv("BALSADB_DB", variable)
 
     def says(command, *words):
         app(
-            [command, "--servers", f"redis://{cluster.servers[0]}{path}", *flags, *words],
+            [command, "--servers", f"redis://{alone.servers[0]}{path}", *flags, *words],
             standalone_mode=False,
         )
         return capsysbinary.readouterr().out
 
-    with BlockingClerk(cluster.servers, db=database) as clerk:
+    with BlockingClerk(alone.servers, db=database) as clerk:
         says("put", "chosen", "a")
         says("append", "chosen", "b")
         assert clerk.get("chosen") == b"ab"
