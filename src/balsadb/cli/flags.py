@@ -32,7 +32,7 @@ Database = Annotated[
         "--db",
         envvar="BALSADB_DB",
         min=0,
-        help="The database.  [default: that of a URL in --servers, or 0]",
+        help="The database.  [default: that of a URL, or 0]",
     ),
 ]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
