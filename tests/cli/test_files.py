@@ -378,13 +378,14 @@ def test_inspect_json_has_every_number(run, node):
     assert facts["state"] is None
 
 
-def test_a_full_temporary_directory_is_named(run, types, tmp_path, monkeypatch):
+def test_a_full_temporary_directory_is_named(run, node, tmp_path, monkeypatch):
     def full(source, target):
         raise OSError(28, "No space left on device", source, None, target)
 
+    node.state(RECORDS, bookkeeping(len(RECORDS), index=2, term=1))
     monkeypatch.setattr("shutil.copyfile", full)
-    flags = "--id", 1, "--cluster", "1=db1:8001", "--data-dir", tmp_path.with_name(f"{tmp_path.name}-new")
-    status, _, said = run("restore", types, *flags)
+    flags = "--id", 1, "--cluster", "1=db1:8001", "--data-dir", tmp_path / "new"
+    status, _, said = run("restore", node.path, *flags)
     assert status == 1
     assert "balsadb-restore-" in said
     assert "No space left on device" in said
