@@ -200,13 +200,13 @@ def _send_appends(
             if chunk is None:
                 entries = log.cached(first, log.last_index, options.append_bytes_max)
                 encoded = tuple([entry.encoded for entry in entries])
-                chunk = shared[first] = (encoded, sum(map(len, encoded)))
+                chunk = shared[first] = (encoded, sum(len(one) for one in encoded))
         else:
             found = _from_disk(core, peer, first)
             if found is None:
                 return
             chunk = found
-        _send_append(core, leader, peer, *chunk)
+        _send_append(core, leader, peer, chunk[0], chunk[1])
         if peer.next > log.last_index:
             return
 

@@ -121,10 +121,11 @@ class NodeBatching:
 
     def _complete(self, now_ms: int) -> bool:
         """Tell whether no other node is expected, or the others have waited long enough."""
-        if not self._far.isdisjoint(self._here):
+        if self._far and not self._far.isdisjoint(self._here):
             return True
         # A batch that is large enough does not wait for late nodes; its write pays for itself.
-        full = max(self._here.values(), default=0) >= self._options.collect_commands_min
+        enough = self._options.collect_commands_min
+        full = any(commands >= enough for commands in self._here.values())
         missing = away = 0
         for node, known in self._known.items():
             if node in self._here or node in self._far or not known.expected or (full and known.missed):
@@ -147,8 +148,9 @@ class NodeBatching:
             if known.expected:
                 known.needed = max(REGULAR, known.needed // 2)
             known.times, known.missed, known.commands, known.index = known.times + 1, 0, commands, last
-        for node in every.keys() - self._here.keys():
-            known = every[node]
+        for node, known in every.items():
+            if node in self._here:
+                continue
             known.missed += 1
             if known.expected:  # all that was here has waited for it, in vain
                 known.times, known.needed = 0, min(2 * known.needed, REGULAR_MAX)

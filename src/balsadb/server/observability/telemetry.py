@@ -6,7 +6,6 @@ Times are taken once per turn, write or checkpoint, and never per command; comma
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
 from time import perf_counter
@@ -57,7 +56,10 @@ class Histogram:
 
     def add(self, seconds: float) -> None:
         """Count one duration."""
-        self.counts[bisect_left(SECONDS, seconds)] += 1
+        bucket = 0
+        while bucket < len(SECONDS) and seconds > SECONDS[bucket]:
+            bucket += 1
+        self.counts[bucket] += 1
         self.sum += seconds
 
     @property
