@@ -2,9 +2,11 @@
 
     python benchmarks/builds.py ../released/.venv-native/bin/python
 
-A machine changes its speed from second to second, so both are measured in short pairs, in alternating order,
-and the result is the median of the pairs' ratios. Processes differ from start to start, too, so both clusters
-are started several times. The exit status is 1 when a load has lost more than 5 %.
+A machine changes its speed from second to second, so both are measured in many short pairs, in alternating
+order. The result is the ratio of their sums, in which checkpoints count, too. Processes differ from start to
+start, so both clusters are started several times.
+
+The exit status is 1 when a load has lost more than 5 %.
 """
 
 from __future__ import annotations
@@ -13,7 +15,6 @@ import argparse
 import statistics
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -24,8 +25,6 @@ from systems import START_SECONDS, Ours
 from throughput import CLIENTS, OursBench, plan
 
 RATIO_MIN = 0.95
-REST_SECONDS = 0.15
-"""Before each measurement, so that the other cluster has written its checkpoint."""
 
 Pair = tuple[float, float]
 """Operations a second of the other build and of this one."""
@@ -46,21 +45,21 @@ def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tupl
             for number in range(options.pairs):
                 rates = {}
                 for bench in reversed(benches) if number % 2 else benches:
-                    time.sleep(REST_SECONDS)
                     rates[bench] = bench.load(cell).rate
                 yield cell, (rates[benches[0]], rates[benches[1]])
 
 
 def judge(measured: dict[Cell, list[Pair]]) -> bool:
-    """Print the medians; tell whether no load has lost too much."""
+    """Print the means; tell whether no load has lost too much."""
     rows, good = [], True
     for cell, pairs in measured.items():
-        low, ratio, high = statistics.quantiles([this / other for other, this in pairs], n=4)
-        rates = [f"{statistics.median(rates):,.0f}" for rates in zip(*pairs, strict=True)]
+        other, this = (statistics.mean(rates) for rates in zip(*pairs, strict=True))
+        ratio = this / other
+        error = statistics.stdev([pair[1] - ratio * pair[0] for pair in pairs]) / other / len(pairs) ** 0.5
         verdict = "met" if ratio >= RATIO_MIN else "MISSED"
-        rows.append([cell.label, *rates, f"{ratio:.2f}", f"{low:.2f} to {high:.2f}", verdict])
+        rows.append([cell.label, f"{other:,.0f}", f"{this:,.0f}", f"{ratio:.3f}", f"{error:.3f}", verdict])
         good = good and ratio >= RATIO_MIN
-    print_rows("cell", ["other op/s", "this op/s", "ratio", "middle half", f">= {RATIO_MIN}"], rows)
+    print_rows("cell", ["other op/s", "this op/s", "ratio", "standard error", f">= {RATIO_MIN}"], rows)
     return good
 
 
@@ -69,8 +68,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("python", help="of an environment in which the other build is installed")
     parser.add_argument("--starts", type=int, default=4, help="how often the clusters are started")
-    parser.add_argument("--pairs", type=int, default=6, help="of each cell after each start")
-    parser.add_argument("--seconds", type=float, default=0.7, help="length of one measurement")
+    parser.add_argument("--pairs", type=int, default=40, help="of each cell after each start")
+    parser.add_argument("--seconds", type=float, default=0.15, help="length of one measurement")
     parser.add_argument("--only", nargs="+", default=[""], help="only cells whose name holds one of these")
     options = parser.parse_args()
     leave_on_signals()
