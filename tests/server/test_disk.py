@@ -23,11 +23,17 @@ class Log:
         self.did: list[int] = []
         self.error: Exception | None = None
         self.threads: set[str] = set()
+        self.begun: list[int] = []
+        self.may_begin = threading.Event()
+        self.may_begin.set()
         self.may_end = threading.Event()
         self.may_end.set()
 
-    def execute(self, write):
+    def execute(self, write, before_sync):
         self.threads.add(threading.current_thread().name)
+        self.may_begin.wait(SECONDS_MAX)
+        self.begun.append(write.number)
+        before_sync()
         self.may_end.wait(SECONDS_MAX)
         if self.error is not None:
             raise self.error
@@ -69,6 +75,38 @@ def test_a_write_counts_only_when_it_is_on_disk():
         assert done.empty()
         log.may_end.set()
         assert await done.get() == 1
+
+    run(log, scene)
+
+
+def test_the_loop_waits_until_a_sync_has_begun_and_not_until_it_ends(monkeypatch):
+    monkeypatch.setattr(disk, "BEGIN_SECONDS_MAX", SECONDS_MAX)
+    log = Log()
+
+    async def scene(disk_, done):
+        disk_.submit(SimpleNamespace(number=1))
+        await done.get()  # without a wait for its begin
+        log.may_begin.clear()
+        log.may_end.clear()
+        disk_.submit(SimpleNamespace(number=2))
+        threading.Timer(0.05, log.may_begin.set).start()
+        disk_.let_begin()
+        assert (log.begun, log.did) == ([1, 2], [1])
+        log.may_end.set()
+
+    run(log, scene)
+
+
+def test_a_disk_that_hangs_does_not_stop_the_loop():
+    log = Log()
+    log.may_begin.clear()
+
+    async def scene(disk, done):
+        disk.submit(SimpleNamespace(number=1))
+        for _ in range(100_000):
+            disk.let_begin()
+        assert not log.begun
+        log.may_begin.set()
 
     run(log, scene)
 

@@ -35,6 +35,9 @@ class SimulatedLogDisk:
         self.flying = write
         self._loop.begin(self._server.sync_us(write), partial(self._wal.execute, write), self._ended)
 
+    def let_begin(self) -> None:
+        """Go on at once: a simulated thread needs no lock."""
+
     async def stop(self) -> None:
         """Do nothing: simulated processes are killed."""
 

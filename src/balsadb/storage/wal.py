@@ -6,15 +6,15 @@ One write is under way at a time (rule W3):
     sync thread                              wal.execute(write)
     any worker             wal.read(...)     wal.prepare()     wal.collect()     wal.note_end()
 
-`plan` and `complete` touch memory only, `execute` touches files only. `begin` is the first half of `execute`,
-for an event loop that has the kernel sync without waiting for it. `read`, `prepare`, `collect` and `note_end`
-may run in worker threads at any time, beside all others. After a failed write or sync the object refuses
-everything: what is on disk is in doubt then, and only a recovery in a new process can tell (rule W4).
+`plan` and `complete` touch memory only, `execute` touches files only. `read`, `prepare`, `collect` and
+`note_end` may run in worker threads at any time, beside all others. After a failed write or sync the object
+refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell (rule W4).
 """
 
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
@@ -307,7 +307,7 @@ class Wal:
         )
         return NewSegment(header, bytes_min=SECTOR_BYTES + length, bytes_wanted=self._next_length())
 
-    def execute(self, write: WalWrite) -> None:
+    def execute(self, write: WalWrite, before_sync: Callable[[], object] = int) -> None:
         """Write and sync: one `pwritev` and one `fdatasync`, but for a new segment. In the sync thread.
 
         Raises StorageError; the log refuses everything afterwards (rule W4).
@@ -324,6 +324,7 @@ class Wal:
                 self._end_file.note(LogEnd(new.header.sequence, new.header.batch))
             assert self._file is not None
             self._file.write(write.buffers, write.offset)
+            before_sync()
             self._file.sync()
         except BaseException as error:
             self._failure = str(error)

@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
-from queue import SimpleQueue
+from contextlib import suppress
+from functools import partial
+from queue import Empty, SimpleQueue
 from typing import Final, NoReturn, Protocol
 
 from balsadb.raft.ready import WriteBatch
@@ -17,6 +19,8 @@ from balsadb.raft.types import Entry, Index
 from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.wal import WalWrite
 
+BEGIN_SECONDS_MAX = 0.0005
+"""How long the loop waits for a sync to begin. Not `Final`, so that tests reach it in compiled code, too."""
 STOP_SECONDS: Final = 10.0
 """How long a stop waits for a write."""
 
@@ -67,7 +71,7 @@ class Log(Protocol):
         """Return the first index of the longest suffix of the log that takes at most `bytes_max` bytes."""
         ...
 
-    def execute(self, write: WalWrite) -> None:
+    def execute(self, write: WalWrite, before_sync: Callable[[], object] = ...) -> None:
         """Write and sync; raises on any failure."""
         ...
 
@@ -81,6 +85,10 @@ class LogDisk:
         self._loop = loop
         self._done = done
         self._queue: SimpleQueue[WalWrite | None] = SimpleQueue()
+        self._begun: SimpleQueue[None] = SimpleQueue()
+        """Has an item when the sync of the newest write has begun."""
+        self._waited = True
+        """Whether the loop has waited for that."""
         self._worker = threading.Thread(target=self._run, name="wal-sync", daemon=True)
 
     def start(self) -> None:
@@ -89,7 +97,20 @@ class LogDisk:
 
     def submit(self, write: WalWrite) -> None:
         """Have a write done, at once or later. Call only when none is under way."""
+        if not self._begun.empty():
+            self._begun.get()
+        self._waited = False
         self._queue.put(write)
+
+    def let_begin(self) -> None:
+        """Wait a moment until the sync of the newest write has begun.
+
+        The thread needs Python's lock until then, and would not get it before the loop has nothing to do.
+        """
+        if not self._waited and self._begun.empty():
+            self._waited = True
+            with suppress(Empty):
+                self._begun.get(timeout=BEGIN_SECONDS_MAX)
 
     async def stop(self) -> None:
         """Finish what is under way, and end."""
@@ -98,9 +119,10 @@ class LogDisk:
 
     def _run(self) -> None:
         wal, loop, done = self._wal, self._loop, self._done
+        begun = partial(self._begun.put, None)
         while (write := self._queue.get()) is not None:
             try:
-                wal.execute(write)
+                wal.execute(write, begun)
             except BaseException as error:
                 _stop(error)
             try:

@@ -74,6 +74,10 @@ class Disk(Protocol):
         """Have a write done. Call only when none is under way."""
         ...
 
+    def let_begin(self) -> None:
+        """Wait a moment until the disk has the newest write, so that it syncs while the loop works."""
+        ...
+
     async def stop(self) -> None:
         """Finish what is under way, and end."""
         ...
@@ -241,6 +245,7 @@ class Driver:
         self.turns += 1
         if self._deciding:
             self._deciding = False
+            self._disk.let_begin()
             self._decide()
         self.on_turn_end()
         if self._cold is not None:  # now that the answers of this turn are written
