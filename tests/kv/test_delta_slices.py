@@ -224,6 +224,23 @@ def test_the_collector_of_garbage_knows_all_of_memory_before_there_is_a_record()
     assert all(map(gc.is_tracked, store._parts))
 
 
+def test_a_slice_is_short_work_when_the_keys_of_a_checkpoint_have_changed_again():
+    looks = []
+
+    class Counted(dict):
+        def __getitem__(self, key):
+            looks.append(key)
+            return super().__getitem__(key)
+
+    store = DeltaStore(MemoryBase(), 0, 1 << 20)
+    set_keys(store, 1)
+    checkpoint = store.freeze(bookkeeping(1))
+    checkpoint.layer.changes = Counted(checkpoint.changes)
+    set_keys(store, 2)
+    assert len(store.slice(b"", 10)[0]) == 10
+    assert len(looks) == 11
+
+
 CHANGES = st.tuples(st.sampled_from(["set", "set", "remove", "freeze", "write", "scan"]), st.integers(0, 15))
 
 

@@ -144,7 +144,7 @@ def test_every_argument_of_every_command_is_bytes(stream):
 
 
 def test_long_random_streams_mean_the_same_in_any_pieces():
-    """Longer than a window of the fast way, with large values and binary ones among the small."""
+    """A long piece, with large values and binary ones among the small."""
     random_numbers = random.Random(1)
     for _ in range(10):
         commands = [

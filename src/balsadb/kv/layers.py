@@ -38,15 +38,17 @@ class Layer:
     ) -> None:
         """Change keys with their deadlines as this layer does, from `start` to before `end`.
 
-        It stops behind `count` keys that no newer layer has changed: a slice of so many ends there at last.
+        It stops behind `count` keys that are still there: a slice of so many ends there at the latest.
         """
         keys = self.keys()
         for at in range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)):
             key = keys[at]
             cell = self.changes[key]
+            for layer in newer:
+                cell = layer.changes.get(key, cell)
             if cell is None:
                 found.pop(key, None)
-            elif not any(key in layer.changes for layer in newer):
+            else:
                 found[key] = cell.deadline_ms
                 count -= 1
                 if not count:

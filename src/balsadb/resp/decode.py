@@ -228,7 +228,7 @@ def _whole(line: bytes, text: bytes) -> int:
 def _parse_lines(window: bytes, replies: list[Reply]) -> int:
     """Parse plain replies from the beginning of `window`; return how many bytes they take.
 
-    As in `parser`: after cutting at every CRLF, a line with exactly the header that the next line's length
+    After cutting at every CRLF, a line with exactly the header that the next line's length
     has, and the next line, are a bulk string.
     """
     lines = window.split(b"\r\n")

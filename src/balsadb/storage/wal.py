@@ -307,10 +307,11 @@ class Wal:
         )
         return NewSegment(header, bytes_min=SECTOR_BYTES + length, bytes_wanted=self._next_length())
 
-    def execute(self, write: WalWrite, before_sync: Callable[[], object] = int) -> None:
+    def execute(self, write: WalWrite, before_sync: Callable[[], object] | None = None) -> None:
         """Write and sync: one `pwritev` and one `fdatasync`, but for a new segment. In the sync thread.
 
-        Raises StorageError; the log refuses everything afterwards (rule W4).
+        `before_sync` is called between the two. Raises StorageError; the log refuses everything afterwards
+        (rule W4).
         """
         self._check()
         try:
@@ -324,7 +325,8 @@ class Wal:
                 self._end_file.note(LogEnd(new.header.sequence, new.header.batch))
             assert self._file is not None
             self._file.write(write.buffers, write.offset)
-            before_sync()
+            if before_sync is not None:
+                before_sync()
             self._file.sync()
         except BaseException as error:
             self._failure = str(error)

@@ -84,7 +84,7 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
-    record = space.get(key)
+    record = space.records.get(space.name(key))  # no hit of a client's read
     return record is not None and type_of(record[0]).text == kind
 
 

@@ -1,7 +1,7 @@
 """What stands between a connection's input and its dispatcher, where users have rights.
 
-A connection calls what `sorter` gave it for its user: the dispatcher itself for a user who may do everything,
-so that this costs nothing then; else a `Guard`; and a `Lock` before the log-in. Nothing is asked per command,
+Commands of `default`, who may do everything, go to the dispatcher itself, so that this costs nothing then.
+Those of other users pass a `Guard`, and before the log-in there is a `Lock`. Nothing is asked per command,
 and the dispatcher with its MULTI and WATCH stays the same when the user changes.
 """
 

@@ -71,7 +71,7 @@ class Log(Protocol):
         """Return the first index of the longest suffix of the log that takes at most `bytes_max` bytes."""
         ...
 
-    def execute(self, write: WalWrite, before_sync: Callable[[], object] = ...) -> None:
+    def execute(self, write: WalWrite, before_sync: Callable[[], object] | None = None) -> None:
         """Write and sync; raises on any failure."""
         ...
 
@@ -86,7 +86,7 @@ class LogDisk:
         self._done = done
         self._queue: SimpleQueue[WalWrite | None] = SimpleQueue()
         self._begun: SimpleQueue[None] = SimpleQueue()
-        """Has an item when the sync of the newest write has begun."""
+        """Gets an item when the sync of the newest write has begun."""
         self._waited = True
         """Whether the loop has waited for that."""
         self._worker = threading.Thread(target=self._run, name="wal-sync", daemon=True)
