@@ -13,7 +13,7 @@ NATIVE_READY := $(NATIVE)/.ready
 # through hide what users see.
 unexport PYTHONDONTWRITEBYTECODE PYTHONUNBUFFERED
 
-QUICK := $(addprefix tests/,cli client kv raft replica resp wire mutants/test_places.py test_*.py)
+QUICK := $(addprefix tests/,cli client kv raft replica resp wire deploy/test_native.py mutants/test_places.py test_*.py)
 
 .PHONY: setup run quick quick-tests test check docs site sim mutants programs fuzz dist native test-native bench clean
 

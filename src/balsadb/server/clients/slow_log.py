@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import chain
 from time import perf_counter_ns
 from typing import Final, NamedTuple
 
@@ -87,7 +86,7 @@ class SlowLog:
         # By identity: the same command may have come from several clients.
         givers: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
         for request in answered:
-            for argv in chain(request.commands, (read for _, read in request.reads)):
+            for argv in (*request.commands, *[read for _, read in request.reads]):
                 if id(argv) in givers:
                     givers[id(argv)] = request.order.owner.state  # None when the node has asked for itself
         for argv, took_ns in slow:
