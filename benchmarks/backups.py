@@ -80,7 +80,7 @@ class Client:
         writer.close()
 
     def _next(self) -> bytes:
-        key = f"key:{random.randrange(self._keys)}"
+        key = f"key:{random.randrange(self._keys):012d}"  # as `Writers` names them
         return pack_command("GET", key) if random.random() < 0.5 else pack_command("SET", key, VALUE)
 
 

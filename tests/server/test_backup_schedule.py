@@ -81,6 +81,18 @@ def test_a_node_alone_makes_one_every_hour():
     assert place.look() == 1
 
 
+def test_backups_are_an_hour_apart_although_each_takes_some_time():
+    place = Place()
+    place.leader = 2
+    began_ms = []
+    while len(began_ms) < 2:
+        if place.look():
+            began_ms.append(place.now_ms)
+            place.now_ms += 3_500
+        place.now_ms += round(place.schedule.pause_seconds() * 1000)
+    assert began_ms[1] - began_ms[0] == HOUR
+
+
 def test_a_restart_makes_none_before_its_time():
     place = Place(newest_ms=1_700_000_000_000 - HOUR + 1_000)
     assert place.look() == 0

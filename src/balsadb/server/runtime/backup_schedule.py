@@ -101,7 +101,6 @@ class BackupSchedule:
 
     async def run(self) -> None:
         """Make backups for ever."""
-        pause = min(LOOK_SECONDS, self._every_ms / 10_000)
         while True:
             try:
                 await self.look()
@@ -110,7 +109,14 @@ class BackupSchedule:
             except Exception as error:
                 event_log.unexpected("a backup failed and is tried again", error)
                 self._note(f"unexpected {type(error).__name__}")
-            await asyncio.sleep(pause)
+            await asyncio.sleep(self.pause_seconds())
+
+    def pause_seconds(self) -> float:
+        """Return the time until the next look: not past the moment at which this node's backup is too old."""
+        pause = min(LOOK_SECONDS, self._every_ms / 10_000)
+        if 0 <= (age_ms := self.age_ms) < self._every_ms:
+            return min(pause, (self._every_ms - age_ms) / 1000)
+        return pause
 
     def _note(self, problem: str) -> None:
         if problem != self.problem:
