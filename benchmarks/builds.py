@@ -4,33 +4,40 @@
 
 A machine changes its speed from second to second, so both are measured in many short pairs, in alternating
 order. The result is the ratio of their sums, in which checkpoints count, too. Processes differ from start to
-start, so both clusters are started several times.
+start, so both clusters are started several times. With `--kills`, their leaders are killed in turns, too,
+as by `failover.py`.
 
-The exit status is 1 when a load has lost more than 5 %.
+The exit status is 1 when a load or the failover has lost more than 5 %.
 """
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 import statistics
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+import uvloop
+
 from balsadb.errors import BalsaError
+from failover import Failover
 from harness import BenchError, Machine, leave_on_signals, run_output
 from report import Cell, print_rows
 from systems import START_SECONDS, Ours
 from throughput import CLIENTS, OursBench, plan
 
 RATIO_MIN = 0.95
+KILLS = argparse.Namespace(clients=8, steady=1.0, after=0.2, silent=False)
+PAUSE = "pause after a kill"
 
 Pair = tuple[float, float]
-"""Operations a second of the other build and of this one."""
+"""Operations a second, or milliseconds of a pause, of the other build and of this one."""
 
 
-def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tuple[Cell, Pair]]:
+def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tuple[str, Pair]]:
     """Start both clusters, and measure some pairs of each cell."""
     command = [options.python, "-P", "-m", "balsadb.cli.serve"]
     with (
@@ -46,20 +53,36 @@ def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tupl
                 rates = {}
                 for bench in reversed(benches) if number % 2 else benches:
                     rates[bench] = bench.load(cell).rate
-                yield cell, (rates[benches[0]], rates[benches[1]])
+                yield cell.label, (rates[benches[0]], rates[benches[1]])
+        for pair in measure_pauses(other, this, options.kills):
+            yield PAUSE, pair
 
 
-def judge(measured: dict[Cell, list[Pair]]) -> bool:
-    """Print the means; tell whether no load has lost too much."""
+def measure_pauses(other: Ours, this: Ours, kills: int) -> Iterator[Pair]:
+    """Kill the leaders of both clusters in turns; yield how long no client had a success."""
+    failovers = [Failover(system, KILLS) for system in (other, this)]
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        for number in range(kills):
+            rounds = {}
+            for failover in reversed(failovers) if number % 2 else failovers:
+                rounds[failover] = runner.run(failover.round(number))
+                if errors := rounds[failover].errors:
+                    raise BenchError(f"clients saw errors after a kill: {errors}")
+            yield rounds[failovers[0]].gap_ms, rounds[failovers[1]].gap_ms
+
+
+def judge(measured: dict[str, list[Pair]]) -> bool:
+    """Print the means; tell whether nothing has lost too much."""
     rows, good = [], True
-    for cell, pairs in measured.items():
-        other, this = (statistics.mean(rates) for rates in zip(*pairs, strict=True))
+    for label, pairs in measured.items():
+        other, this = (statistics.mean(figures) for figures in zip(*pairs, strict=True))
         ratio = this / other
         error = statistics.stdev([pair[1] - ratio * pair[0] for pair in pairs]) / other / len(pairs) ** 0.5
-        verdict = "met" if ratio >= RATIO_MIN else "MISSED"
-        rows.append([cell.label, f"{other:,.0f}", f"{this:,.0f}", f"{ratio:.3f}", f"{error:.3f}", verdict])
-        good = good and ratio >= RATIO_MIN
-    print_rows("cell", ["other op/s", "this op/s", "ratio", "standard error", f">= {RATIO_MIN}"], rows)
+        met = ratio <= 2 - RATIO_MIN if label == PAUSE else ratio >= RATIO_MIN
+        means = [f"{mean:.1f} ms" if label == PAUSE else f"{mean:,.0f} op/s" for mean in (other, this)]
+        rows.append([label, *means, f"{ratio:.3f}", f"{error:.3f}", "met" if met else "MISSED"])
+        good = good and met
+    print_rows("cell", ["other", "this", "ratio", "standard error", "within 5 %"], rows)
     return good
 
 
@@ -70,16 +93,18 @@ def main() -> int:
     parser.add_argument("--starts", type=int, default=4, help="how often the clusters are started")
     parser.add_argument("--pairs", type=int, default=40, help="of each cell after each start")
     parser.add_argument("--seconds", type=float, default=0.15, help="length of one measurement")
+    parser.add_argument("--kills", type=int, default=0, help="of each leader after each start")
     parser.add_argument("--only", nargs="+", default=[""], help="only cells whose name holds one of these")
     options = parser.parse_args()
     leave_on_signals()
-    cells = plan(CLIENTS, ("leader", "spread"))
-    measured: dict[Cell, list[Pair]] = {c: [] for c in cells if any(part in c.label for part in options.only)}
+    planned = plan(CLIENTS, ("leader", "spread"))
+    cells = [cell for cell in planned if any(part in cell.label for part in options.only)]
+    measured: dict[str, list[Pair]] = {}
     print(*Machine.inspect(Path(tempfile.gettempdir())).lines(), sep="\n")
     print("the other:", run_output([options.python, "-m", "balsadb", "--version"], START_SECONDS).strip())
     for _ in range(options.starts):
-        for cell, pair in measure(options, [*measured]):
-            measured[cell].append(pair)
+        for label, pair in measure(options, cells):
+            measured.setdefault(label, []).append(pair)
     return 0 if judge(measured) else 1
 
 
