@@ -423,11 +423,15 @@ def test_nothing_comes_of_a_file_that_is_cut_or_changed(cluster, old, new, tmp_p
         assert new.delete("a", "b") == 2
 
 
-def test_functions_come_from_a_file(cluster, old, new, tmp_path):
+def test_functions_come_from_a_file_and_go_back_in_one(cluster, old, new, tmp_path):
     old.function_load("#!lua name=saved\nredis.register_function('seven', function() return 7 end)")
     old.save()
     files.import_file(str(tmp_path / "dump.rdb"), Contact(cluster.servers[0]), 10.0, False)
     assert new.fcall("seven", 0) == 7
+    (tmp_path / "back").mkdir()
+    files.export(str(tmp_path / "back" / "dump.rdb"), Contact(cluster.servers[0]), 10.0)
+    with real_redis(tmp_path / "back") as port:
+        assert redis_py.Redis(port=port).fcall("seven", 0) == 7
 
 
 def url_without(client, *rights):
@@ -441,6 +445,14 @@ def test_functions_that_the_user_may_not_read_are_named(cluster, old, new, capsy
         url_without(old, "-function"), Contact(cluster.servers[0]), 10.0, False, False
     )
     assert "not copied: the functions: NOPERM" in capsys.readouterr().err
+
+
+def test_a_user_who_may_not_read_functions_exports_the_keys_and_is_told(new, tmp_path, capsys):
+    new.set("a", "1")
+    contact = Contact(url_without(new, "-function"), make_credentials("few", "secret"))
+    files.export(str(tmp_path / "out.rdb"), contact, 10.0)
+    assert [stored.key for stored in file.read_file(tmp_path / "out.rdb", lambda _: None, [])] == [b"a"]
+    assert "It has no functions: NOPERM" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("rights", ["-dump", "-pexpiretime -pttl"])

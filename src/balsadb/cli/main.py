@@ -411,7 +411,7 @@ def export(
     contact: Contact,
     timeout: Seconds = 60.0,
 ) -> None:
-    """Write all keys into a file that a Redis can start with.
+    """Write all keys and functions into a file that a Redis can start with.
 
     Each key is as of the moment at which it is read. For one moment for all, export a restored backup.
 

@@ -206,6 +206,10 @@ class Writer:
         self._version = VERSION
         file.write(b"%b%04d" % (MAGIC, VERSION))
 
+    def add_functions(self, payload: bytes) -> None:
+        """Add the libraries that FUNCTION DUMP has answered."""
+        self._file.write(payload[:-_FOOTER_BYTES])
+
     def add(self, key: Stored) -> None:
         """Add a key. Those of a database follow each other."""
         if key.database != self._database:

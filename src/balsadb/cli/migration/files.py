@@ -98,7 +98,7 @@ def _run(clerk: BlockingClerk, commands: list[Sequence[Word]]) -> None:
 
 
 def export(path: str, contact: Contact, seconds: float) -> None:
-    """Write the keys of a cluster into a file that Redis loads."""
+    """Write the keys and functions of a cluster into a file that Redis loads."""
     if os.path.lexists(path):
         raise UsageError(f"{path} exists already; an export gets a new file")
     unfinished = f"{path}.unfinished"
@@ -106,6 +106,7 @@ def export(path: str, contact: Contact, seconds: float) -> None:
     try:
         with open(unfinished, "wb") as file, show_progress() as progress:
             writer = Writer(file)
+            refusal = _export_functions(contact, seconds, writer)
             for database in range(DATABASES):
                 with closing(make_clerk(BlockingClerk, contact, seconds, database)) as clerk:
                     total = clerk.execute("DBSIZE")
@@ -120,6 +121,18 @@ def export(path: str, contact: Contact, seconds: float) -> None:
         if os.path.lexists(unfinished):
             os.unlink(unfinished)
     say(f"{path} has {count:,} keys. A Redis loads it when it starts with it as its dump.rdb.")
+    if refusal:
+        say(f"It has no functions: {refusal}", error=True)
+
+
+def _export_functions(contact: Contact, seconds: float, writer: Writer) -> str:
+    """Add the libraries of functions; return why the servers refuse to give them, or nothing."""
+    with closing(make_clerk(BlockingClerk, contact, seconds, 0)) as clerk:
+        try:
+            writer.add_functions(clerk.execute("FUNCTION", "DUMP"))
+        except CommandError as error:
+            return str(error)
+    return ""
 
 
 def _export_database(clerk: BlockingClerk, database: int, writer: Writer, done: Callable[[int], None]) -> int:
