@@ -98,12 +98,12 @@ def test_what_is_not_what_was_sent_goes_and_the_older_ones_stay(state, objects, 
     before = objects()
     at(monkeypatch, 1_700_000_001)
 
-    def damaged(file, path):
+    def damaged(file, path, after_block):
         raise DataError(path, 12, "a block fails its checksum", "Use another backup")
 
     for verify, sentence in (
         (damaged, "fails its checksum"),
-        (lambda file, path: None, "is not what is there"),
+        (lambda file, path, after_block: None, "is not what is there"),
     ):
         monkeypatch.setattr(backup_places, "read_backup", verify)
         with pytest.raises((DataError, StorageError), match=sentence):

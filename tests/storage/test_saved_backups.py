@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import time
+from itertools import count
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +14,7 @@ from state_kit import RECORDS, make_state
 
 from balsadb.errors import StorageError
 from balsadb.storage import backup_places, saved_backups
+from balsadb.storage.backup import BLOCK_BYTES
 from balsadb.storage.saved_backups import check, find_saved, main, save
 from balsadb.storage.state import StateStore
 
@@ -79,7 +81,7 @@ def test_no_backup_goes_before_the_next_one_is_whole(state, directory, monkeypat
     with pytest.raises(StorageError, match=f"^{directory}: could not write the backup: No space left"):
         save(state, directory, CLUSTER, 1)
     monkeypatch.undo()
-    monkeypatch.setattr(backup_places, "read_backup", lambda file, path: None)
+    monkeypatch.setattr(backup_places, "read_backup", lambda file, path, after_block: None)
     with pytest.raises(StorageError, match="not what is there"):
         save(state, directory, CLUSTER, 1)
     assert names(directory) == before
@@ -146,3 +148,15 @@ def test_a_backup_that_may_not_be_read_is_not_taken_for_a_damaged_one(state, dir
     monkeypatch.setattr("balsadb.storage.backup.open", refuse, raising=False)
     with pytest.raises(StorageError, match="could not open: Permission denied"):
         find_saved(directory)
+
+
+def test_a_backup_rests_three_times_as_long_as_it_works(tmp_path, directory, monkeypatch):
+    """For each block, when it is written and when it is read again."""
+    records = {b"%d" % number: bytes(BLOCK_BYTES) for number in range(5)}
+    state = str(make_state(tmp_path / "large", records))
+    rests: list[float] = []
+    clock = SimpleNamespace(process_time=count().__next__, sleep=rests.append, time=time.time)
+    monkeypatch.setattr(backup_places, "time", clock)
+    save(state, directory, CLUSTER, 1)
+    assert set(rests) == {3}
+    assert len(rests) >= 2 * len(records)

@@ -328,11 +328,12 @@ def verify_backup(path: str) -> Summary:
         return read_backup(file, path)
 
 
-def read_backup(file: BinaryIO, path: str) -> Summary:
+def read_backup(file: BinaryIO, path: str, after_block: Callable[[], None] | None = None) -> Summary:
     """Read a whole backup that is open. Raises as `verify_backup` does."""
     reader = BackupReader(file, path)
     for _ in reader.blocks():
-        pass
+        if after_block is not None:
+            after_block()
     assert reader.summary is not None
     return reader.summary
 

@@ -34,6 +34,9 @@ KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
 ABANDONED_SECONDS: Final = 3_600
 EXPANSION_MAX: Final = 4
 """A backup may be as much longer than the state on disk, where keys that begin alike take less."""
+PROCESSOR_SHARE: Final = 0.25
+"""Of one processor, for a backup. A low priority does not help where a container or a host limits the time of
+all processes together."""
 _DIFFERS: Final = "what was written is not what is there"
 
 
@@ -85,10 +88,10 @@ class BucketPlace:
     def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
         info = describe(store, created_ms)
         with self._bucket.writing(name, EXPANSION_MAX * store.size()) as upload:
-            summary = write_records(upload, store, info, lambda: time.sleep(REST_SECONDS))
+            summary = write_records(upload, store, info, _Throttle().rest)
         try:
             with self.open(name) as file:
-                if read_backup(file, self._bucket.url) != summary:
+                if read_backup(file, self._bucket.url, _Throttle().rest) != summary:
                     raise StorageError(f"{self._bucket.url}: {_DIFFERS}")
         except BaseException:
             with suppress(StorageError):
@@ -132,7 +135,7 @@ class Directory:
             pace = _Pace(self._path, store.path)
             summary = write_backup(part, store, created_ms, pace.after_block)
             with open_backup(part) as file:
-                if read_backup(file, part) != summary:
+                if read_backup(file, part, _Throttle().rest) != summary:
                     raise StorageError(f"{self._path}: {_DIFFERS}; check the disk")
             os.rename(part, self.path(name))
             OsFiles().sync_directory(self._path)
@@ -162,6 +165,18 @@ class Directory:
                         os.unlink(path)
 
 
+class _Throttle:
+    """Keeps this process to its share of a processor."""
+
+    def __init__(self) -> None:
+        self._used = time.process_time()
+
+    def rest(self) -> None:
+        """Rest for the work since the last call."""
+        before, self._used = self._used, time.process_time()
+        time.sleep(max(REST_SECONDS, (self._used - before) * (1 / PROCESSOR_SHARE - 1)))
+
+
 class _Pace:
     """Gives a backup to the disk bit by bit (`storage.writeback`), and leaves the node room there."""
 
@@ -172,6 +187,7 @@ class _Pace:
         self._kept_free = min(KEPT_FREE_BYTES_MAX, int(usage.total * KEPT_FREE_SHARE)) if shared else 0
         self._hand_over = sync_file_range()
         self._handed = 0
+        self._throttle = _Throttle()
 
     def after_block(self, file: BinaryIO) -> None:
         if shutil.disk_usage(self._directory).free < self._kept_free:
@@ -184,7 +200,7 @@ class _Pace:
         if self._hand_over is not None:
             self._hand_over(file.fileno(), self._handed, end - self._handed, WRITE)
         self._handed = end
-        time.sleep(REST_SECONDS)
+        self._throttle.rest()
 
 
 def _lives(process: int) -> bool:
