@@ -22,6 +22,8 @@ import statistics
 import sys
 import tempfile
 import time
+from array import array
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -57,8 +59,12 @@ class Client:
 
     def __init__(self, address: str, rate: float, keys: int) -> None:
         self._address, self._pause, self._keys = address, 1 / rate, keys
-        self.waits: list[tuple[float, float]] = []
-        """When a command was due, and the seconds until its answer."""
+        # Arrays: the garbage collector would stop all clients to walk through an hour's list of tuples.
+        self._dues, self._waits = array("d"), array("d")
+
+    def waits(self) -> Iterator[tuple[float, float]]:
+        """Return when each command was due, and the seconds until its answer."""
+        return zip(self._dues, self._waits, strict=True)
 
     async def run(self, until: float) -> None:
         """Work until a time of the wall clock. Raises BenchError at the first error."""
@@ -75,7 +81,8 @@ class Client:
                 replies.feed(data)
             if isinstance(reply, Exception):
                 raise BenchError(f"{self._address}: {reply}")
-            self.waits.append((due, time.time() - due))
+            self._dues.append(due)
+            self._waits.append(time.time() - due)
             due += self._pause
         writer.close()
 
@@ -92,7 +99,7 @@ class Counter(Client):
 
     def acknowledged(self, at: float) -> int:
         """Return how many were answered until a time."""
-        return sum(due + wait <= at for due, wait in self.waits)
+        return sum(due + wait <= at for due, wait in self.waits())
 
 
 VALUE = random.Random(1).randbytes(VALUE_BYTES)
@@ -151,7 +158,7 @@ def judge(clients: list[Client], counter: Counter, backups: list[Backup], direct
     """Print what clients waited and what the backups hold; tell whether all bounds hold."""
     during: list[float] = []
     others: list[float] = []
-    for due, wait in (pair for client in clients for pair in client.waits):
+    for due, wait in (pair for client in clients for pair in client.waits()):
         during_one = any(one.began <= due + wait and due <= one.ended for one in backups)
         (during if during_one else others).append(wait)
     if not backups or min(len(during), len(others)) < 1000:
