@@ -114,7 +114,7 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(shell find src -type f ! -name '*.pyc
 # The compiled package: tests that put nothing of their own in the place of a compiled class, and the simulator.
 test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python -m pytest -q -n auto -m 'not slow' tests/raft tests/wire tests/resp tests/client \
-		tests/kv/lua tests/kv/test_functions.py
+		tests/kv/lua tests/kv/test_functions.py tests/server/test_native_disk.py
 	$(NATIVE)/bin/python -m pytest -q -n auto -m 'not alone' tests/raft/test_safety.py \
 		tests/kv/test_determinism.py tests/deploy/test_native.py \
 		tests/e2e/test_real_clients.py tests/e2e/test_failures.py tests/e2e/test_restarts.py \

@@ -61,6 +61,7 @@ HOT = (
     "server/runtime/checkpoints.py",
     "server/runtime/disk.py",
     "server/runtime/driver.py",
+    "server/runtime/native_disk.py",
     "server/runtime/prefetch.py",
     "server/clients/guards.py",
     "server/observability/introspection.py",
@@ -95,6 +96,8 @@ HOT = (
 """What every command, every log entry or every simulated event passes through, below src/balsadb."""
 LEFT_OUT = ("__init__.py", "floats.py")
 """The compiler breaks down over the constants of `floats.py`, which nobody waits for."""
+BY_HAND = ("server/runtime/sync_loop.c",) if sys.platform == "linux" else ()
+"""Modules that are written in C: the compiler's own code never lets go of Python's lock."""
 
 TRIAL = """
 import asyncio, subprocess, sys
@@ -201,7 +204,7 @@ def compile_modules(source: Path, home: Path) -> list[Path]:
     """Compile the hot modules in `home`; return the libraries, which lie in `home/out` as in the package."""
     # Here and not above: only a native build has them.
     from mypyc.build import mypycify
-    from setuptools import Distribution
+    from setuptools import Distribution, Extension
     from setuptools.command.build_ext import build_ext
     from setuptools.errors import CompileError, LinkError
 
@@ -217,6 +220,8 @@ def compile_modules(source: Path, home: Path) -> list[Path]:
             multi_file=True,
             target_dir=str(home / "c"),
         )
+        for path in [path for pattern in BY_HAND for path in Path().glob(f"balsadb/{pattern}")]:
+            extensions.append(Extension(".".join(path.with_suffix("").parts), [str(path)]))
         _mend_slices(home / "c/bytes_ops.c")
         builder = _ParallelBuild.of(build_ext)
 

@@ -27,6 +27,7 @@ from balsadb.raft.options import Recovered
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import Entry, HardState, Index, Term
 from balsadb.storage import records, segments
+from balsadb.storage.failures import failure
 from balsadb.storage.files import File, Files
 from balsadb.storage.index import Extent, LogIndex
 from balsadb.storage.log_end import EndFile, LogEnd, check_present, check_reached
@@ -331,6 +332,18 @@ class Wal:
         except BaseException as error:
             self._failure = str(error)
             raise
+
+    def descriptor(self, write: WalWrite) -> int | None:
+        """Return the file into which the caller may write and sync instead; None: only `execute` can."""
+        if write.new_segment is not None or self._file is None or self._failure is not None:
+            return None
+        return self._file.descriptor
+
+    def failed(self, error: OSError) -> Exception:
+        """Note that the caller could not, and return what to raise. The log refuses everything afterwards."""
+        refusal = failure("write or sync", self._index.places()[-1][0], error)
+        self._failure = str(refusal)
+        return refusal
 
     def complete(self, write: WalWrite) -> None:
         """Let a write count that is durable. On the event loop."""

@@ -186,8 +186,18 @@ STORAGE = (
         "server/test_disk.py::test_a_write_counts_only_when_it_is_on_disk",
         (
             "server.runtime.disk:LogDisk.submit",
-            "self._queue.put(write)",
-            "self._queue.put(write); self._done(write)",
+            "self._put(write)",
+            "self._put(write); self._done(write)",
+        ),
+    ),
+    scripted(
+        "what is copied for the thread in C counts at once",
+        "W4",
+        "server/test_native_disk.py::test_nothing_counts_after_a_failure",
+        (
+            "server.runtime.native_disk:NativeLogDisk.submit",
+            "self._copied = write",
+            "self._done(write)",
         ),
     ),
     scripted(

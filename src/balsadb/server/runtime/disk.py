@@ -75,6 +75,14 @@ class Log(Protocol):
         """Write and sync; raises on any failure."""
         ...
 
+    def descriptor(self, write: WalWrite) -> int | None:
+        """Return the file into which the caller may write and sync instead; None: only `execute` can."""
+        ...
+
+    def failed(self, error: OSError) -> Exception:
+        """Note that the caller could not, and return what to raise."""
+        ...
+
 
 class LogDisk:
     """Runs WAL writes, one at a time, and reports each to the event loop."""
@@ -100,7 +108,7 @@ class LogDisk:
         if not self._begun.empty():
             self._begun.get()
         self._waited = False
-        self._queue.put(write)
+        self._put(write)
 
     def let_begin(self) -> None:
         """Wait a moment until the sync of the newest write has begun.
@@ -114,14 +122,24 @@ class LogDisk:
 
     async def stop(self) -> None:
         """Finish what is under way, and end."""
-        self._queue.put(None)
+        self._put(None)
         await self._loop.run_in_executor(None, self._worker.join, STOP_SECONDS)
+
+    def _put(self, write: WalWrite | None) -> None:
+        """Give the thread a write, or None for its end."""
+        self._queue.put(write)
+
+    def _take(self) -> WalWrite | None:
+        """Wait for what is given to the thread."""
+        return self._queue.get()
 
     def _run(self) -> None:
         wal, loop, done = self._wal, self._loop, self._done
         begun = partial(self._begun.put, None)
-        while (write := self._queue.get()) is not None:
+        while True:
             try:
+                if (write := self._take()) is None:
+                    return
                 wal.execute(write, begun)
             except BaseException as error:
                 _stop(error)

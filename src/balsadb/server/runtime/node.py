@@ -47,6 +47,7 @@ from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import collect_in_small_steps, leaves_garbage
+from balsadb.server.runtime.native_disk import fastest_disk
 from balsadb.server.security import protection
 from balsadb.server.security.accounts import Accounts
 from balsadb.server.security.certificates import Certificates, Files
@@ -58,8 +59,6 @@ HTTP_CONNECTIONS_MAX = 32
 """HTTP connections at once; past it the oldest one is closed."""
 MEMBERS_EXPECTED = 8
 """Other servers for whose connections there is room, even if the cluster began smaller."""
-FILL_REST_SECONDS = 0.01
-"""Pause between two steps in which the log's next file is filled ahead of need."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests that are under way."""
 
@@ -114,7 +113,7 @@ class Node:
         digest = hashlib.sha256(beginning.encode()).digest()[:16]
         self._admission = Admission(self.replica, data.directory, digest, config.peer_address)
         self._logins.accounts.serve(self.replica, self._admission)
-        self._driver = Driver(self.replica, data.wal, self._clock, loop)
+        self._driver = Driver(self.replica, data.wal, self._clock, loop, fastest_disk())
         self._driver.on_configuration = self._configuration_changed
         self._admission.configuration_changed()
         self._checkpoints = CheckpointWriter(
