@@ -61,7 +61,7 @@ HOT = (
     "server/runtime/checkpoints.py",
     "server/runtime/disk.py",
     "server/runtime/driver.py",
-    "server/runtime/native_disk.py",
+    *(["server/runtime/native_disk.py"] if sys.platform == "linux" else []),
     "server/runtime/prefetch.py",
     "server/clients/guards.py",
     "server/observability/introspection.py",

@@ -10,7 +10,7 @@ import pytest
 
 from balsadb.server.config import make_config
 from balsadb.server.runtime.failure import EXIT_FAULT
-from balsadb.server.runtime.native_disk import NICE_STEPS
+from balsadb.server.runtime.native_disk import NICE
 from balsadb.server.runtime.node import DRAIN_SECONDS_MAX
 from installed import require
 from operations_page import PAGE, settings
@@ -68,7 +68,7 @@ def test_it_may_open_the_files_that_ten_thousand_clients_need():
 
 
 def test_the_thread_that_syncs_the_log_may_have_its_priority():
-    assert int(value("LimitNICE")) == -NICE_STEPS
+    assert int(value("LimitNICE")) == NICE
 
 
 @pytest.mark.parametrize("name", ["NoNewPrivileges", "PrivateTmp", "ProtectHome", "RestrictSUIDSGID"])

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import importlib.util
 import os
+import resource
+import struct
 import subprocess
 import sys
 import sysconfig
@@ -37,7 +39,10 @@ class Stopped(BaseException):
 def serve(tmp_path_factory):
     source = Path(python_disk.__file__).with_name("sync_loop.c")
     library = tmp_path_factory.mktemp("native") / "sync_loop.so"
-    flags = ["-Wall", "-Werror", "-shared", "-fPIC", f"-I{sysconfig.get_path('include')}"]
+    headers = Path(sysconfig.get_path("include"))
+    if not (headers / "Python.h").exists():
+        installed.lacks("Python's headers (apt install python3-dev)")
+    flags = ["-Wall", "-Werror", "-shared", "-fPIC", f"-I{headers}"]
     subprocess.run([installed.require("gcc"), *flags, "-o", library, source], check=True)
     return importlib.util.module_from_spec(importlib.util.spec_from_file_location("sync_loop", library)).serve
 
@@ -135,6 +140,23 @@ def test_nothing_counts_after_a_failure(serve, tmp_path, monkeypatch, device, ca
     assert f"log can't be written: {segment}: could not write or sync: {cause}" in sentences[0]
 
 
+def test_a_short_write_has_failed_and_says_why(serve, tmp_path):
+    """Rule W4."""
+    asked, told = os.eventfd(1 + 2), os.eventfd(0, os.EFD_NONBLOCK)  # a write, and then the end
+    limit = resource.getrlimit(resource.RLIMIT_FSIZE)
+    with open(tmp_path / "file", "wb") as file:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (512, limit[1]))
+        try:
+            with pytest.raises(OSError, match="File too large"):
+                serve(asked, told, struct.pack("qqq", file.fileno(), 0, 1024) + bytes(1024))
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limit)
+    with pytest.raises(BlockingIOError):
+        os.eventfd_read(told)
+    os.close(asked)
+    os.close(told)
+
+
 @pytest.mark.parametrize("allowed", [True, False])
 def test_the_thread_asks_for_a_higher_priority_and_works_without_it(serve, tmp_path, monkeypatch, allowed):
     asked = []
@@ -151,7 +173,7 @@ def test_the_thread_asks_for_a_higher_priority_and_works_without_it(serve, tmp_p
         disk.submit(wal.plan(WriteBatch(1, (entry(1, 1),), None)))
 
     assert run(serve, wal, scene) == [1]
-    assert asked == [("wal-sync", os.nice(0) - 15)]
+    assert asked == [("wal-sync", min(os.nice(0), -15))]
 
 
 def test_only_the_compiled_package_has_it():

@@ -1,7 +1,8 @@
 """The one door to the file system.
 
 Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk
-behind them that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync.
+behind them that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync. Only
+`server.runtime.native_disk` writes and syncs past them, by a file's `descriptor`.
 
 What the callers rely on, as POSIX gives it:
 

@@ -1,4 +1,4 @@
-"""An open file of the real file system, through which every write to the log passes."""
+"""An open file of the real file system, as the log uses it."""
 
 from __future__ import annotations
 

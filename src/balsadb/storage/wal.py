@@ -9,6 +9,8 @@ One write is under way at a time (rule W3):
 `plan` and `complete` touch memory only, `execute` touches files only. `read`, `prepare`, `collect` and
 `note_end` may run in worker threads at any time, beside all others. After a failed write or sync the object
 refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell (rule W4).
+
+Instead of `execute` the sync thread may itself write to the file that `descriptor` names, and sync it.
 """
 
 from __future__ import annotations

@@ -322,9 +322,9 @@ class Driver:
         self._write_began = self._clock.seconds()
         try:
             write = self._wal.plan(batch)
+            self._disk.submit(write)
         except Exception as error:
             _stop(error)
-        self._disk.submit(write)
 
     def _written(self, write: WalWrite) -> None:
         self._write_took = took = self._clock.seconds() - self._write_began

@@ -21,9 +21,9 @@ from balsadb.storage.wal import WalWrite
 
 COPIED_BYTES_MAX: Final = 256 * 1024
 """The loop copies no more than this for the thread, which takes it some ten microseconds."""
-NICE_STEPS: Final = 15
-"""How much higher the thread's priority is than the loop's, where the system allows it. It wakes three times
-for each write, and hardly works; on a busy machine it would wait for a processor each time."""
+NICE: Final = -15
+"""The thread's priority, where the system allows it. It wakes three times for each write, and hardly works;
+on a busy machine it would wait for a processor each time."""
 _REQUEST: Final = struct.Struct("qqq")
 """Descriptor, offset and length, as `struct request` has them."""
 _REQUEST_BYTES: Final = _REQUEST.size
@@ -57,7 +57,7 @@ class NativeLogDisk(LogDisk):
         super().start()
         assert self._worker.native_id is not None
         with suppress(OSError):
-            nice = os.getpriority(os.PRIO_PROCESS, 0) - NICE_STEPS
+            nice = min(os.getpriority(os.PRIO_PROCESS, 0), NICE)
             os.setpriority(os.PRIO_PROCESS, self._worker.native_id, nice)
 
     def submit(self, write: WalWrite) -> None:

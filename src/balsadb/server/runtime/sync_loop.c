@@ -21,12 +21,11 @@ static int write_and_sync(const Py_buffer *buffer) {
     memcpy(&asked, buffer->buf, sizeof asked);
     if (asked.length < 0 || asked.length > room) return EINVAL;
     const char *bytes = (const char *)buffer->buf + sizeof asked;
-    for (int64_t done = 0; done < asked.length;) {
-        ssize_t written = pwrite((int)asked.descriptor, bytes + done, asked.length - done, asked.offset + done);
-        if (written > 0) done += written;
-        else if (written == 0) return EIO;
-        else if (errno != EINTR) return errno;
-    }
+    ssize_t written;
+    while ((written = pwrite((int)asked.descriptor, bytes, asked.length, asked.offset)) < 0)
+        if (errno != EINTR) return errno;
+    if (written != asked.length) /* A short write is a failed one. One more byte tells why: the disk is full, mostly. */
+        return pwrite((int)asked.descriptor, "", 1, asked.offset + written) < 0 ? errno : EIO;
     while (fdatasync((int)asked.descriptor) != 0)
         if (errno != EINTR) return errno;
     return 0;
