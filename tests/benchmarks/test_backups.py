@@ -22,5 +22,5 @@ def test_backups_are_read_from_a_log():
 
 def test_the_counter_knows_what_was_acknowledged_when():
     counter = Counter("127.0.0.1:1", 1, 1)
-    counter.waits = [(1.0, 0.5), (2.0, 0.5), (3.0, 0.5)]
+    counter.waits = lambda: [(1.0, 0.5), (2.0, 0.5), (3.0, 0.5)]
     assert [counter.acknowledged(at) for at in (1.4, 1.5, 2.6)] == [0, 1, 2]
