@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 CASES = sorted((Path(__file__).parent / "cases").glob("*.lua"))
 MARK = b"$12\r\nend-of-reply\r\n"
 FIRST = int(os.environ.get("BALSADB_FIRST_PROGRAM", "0"))
-PROGRAMS = int(os.environ.get("BALSADB_PROGRAMS", "10000"))
+PROGRAMS = int(os.environ.get("BALSADB_PROGRAMS", "20000"))
 """Each takes some three milliseconds."""
 PARTS = 4
 AT_ONCE = 50

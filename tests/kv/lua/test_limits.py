@@ -132,7 +132,7 @@ def test_a_deep_call_is_the_same_wherever_the_interpreter_is_called_from():
     ("source", "text"),
     [
         (b"return " + b"(" * 300 + b"1" + b")" * 300, "chunk has too many syntax levels"),
-        (b"return 1" + b"+1" * 1_000, "chunk has too many syntax levels"),
+        (b"return 1" + b"+x" * 1_000, "chunk has too many syntax levels"),
         (b"while true do " * 50 + b"end " * 50, "chunk has too many syntax levels"),
         (b"if x then " * 150 + b"end " * 150, "chunk has too many syntax levels"),
         (b"local a = {} " * 30_000, "chunk has more than"),

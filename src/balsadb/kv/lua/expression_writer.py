@@ -7,7 +7,6 @@ from types import FunctionType
 from typing import Final
 
 from balsadb.kv.lua.expressions import (
-    EVENTS,
     Arithmetic,
     Choice,
     Comparison,
@@ -26,7 +25,7 @@ from balsadb.kv.lua.expressions import (
 from balsadb.kv.lua.failure import LuaSyntaxError, Site
 from balsadb.kv.lua.generated import Line, Module
 from balsadb.kv.lua.limits import BLOCKS_MAX, LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
-from balsadb.kv.lua.operations import ARITHMETIC, ELEMENT_STEPS, NAMELESS, is_true
+from balsadb.kv.lua.operations import ELEMENT_STEPS, NAMELESS, is_true
 from balsadb.kv.lua.syntax import (
     Binary,
     Call,
@@ -233,8 +232,6 @@ class ExpressionWriter:
 
     def unary(self, node: Unary) -> Expression:
         operand = self.value(node.operand)
-        if node.operator == b"-" and operand.is_number and isinstance(operand, Constant):
-            return Constant(node.line, -operand.constant)
         return _UNARY[node.operator](node.line, self.aligned(node, operand))
 
     def binary(self, node: Binary) -> Expression:
@@ -246,10 +243,6 @@ class ExpressionWriter:
         left, right = (self.aligned(node, part) for part in parts)
         if node.operator in _COMPARISONS:
             return Comparison(node.line, node.operator, left, right)
-        if isinstance(left, Constant) and isinstance(right, Constant) and left.is_number and right.is_number:
-            result = ARITHMETIC[EVENTS[node.operator]](left.constant, right.constant)
-            if result == result and (right.constant or node.operator not in (b"/", b"%")):
-                return Constant(node.line, result)
         return Arithmetic(node.line, node.operator, left, right)
 
     def concatenation(self, node: Binary) -> Expression:

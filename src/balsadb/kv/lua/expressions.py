@@ -37,9 +37,6 @@ class Pool(Protocol):
     def constant(self, value: Value) -> str:
         """Return the name of a value."""
 
-    def number(self, value: float) -> float:
-        """Return a number as the function that is written has it."""
-
     def temporary(self) -> str:
         """Return a name that nothing else has."""
 
@@ -106,8 +103,6 @@ class Constant(Expression):
         self.is_number = type(value) is float
 
     def quick(self, pool: Pool) -> str:
-        if self.is_number:
-            self.constant = pool.number(self.constant)
         return pool.constant(self.constant)
 
     def test(self, pool: Pool) -> str:

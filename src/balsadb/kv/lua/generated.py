@@ -42,8 +42,6 @@ class Module:
         self.values: dict[str, Any] = {}
         self.makers: set[str] = set()
         """Functions that make functions, and are written already."""
-        self.zero: float | None = None
-        """The first zero of the function that is written. Lua 5.1 takes it for -0 and 0."""
         self._names: dict[Any, str] = {}
         self._temporaries = 0
 
@@ -69,14 +67,6 @@ class Module:
             name = self._names[key] = f"k{len(self._names)}"
             self.values[name] = value
         return name
-
-    def number(self, value: float) -> float:
-        """Return a number as the script's constant."""
-        if value:
-            return value
-        if self.zero is None:
-            self.zero = value
-        return self.zero
 
     def temporary(self) -> str:
         """Return a new name."""

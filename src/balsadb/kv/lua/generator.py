@@ -70,8 +70,7 @@ class FunctionWriter(ExpressionWriter):
 
     def write(self) -> list[Line]:
         """Return its definition."""
-        function, site, module = self.function, Site(self.function.line), self.module
-        zero, module.zero = module.zero, None
+        function, site = self.function, Site(self.function.line)
         for local in function.parameters:
             if local.boxed:
                 self.put(f"{local.text} = [{local.text}]")
@@ -83,7 +82,6 @@ class FunctionWriter(ExpressionWriter):
         self.statements(function.body)
         self.put(LEAVE)
         self.put("return ()")
-        module.zero = zero
         if self.is_twin:
             self.put("yield")  # never reached: it makes the function a generator
         parameters = "".join(f", {local.text}=None" for local in function.parameters)

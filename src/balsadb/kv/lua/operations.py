@@ -136,7 +136,7 @@ def store(run: Run, target: Value, key: Value, value: Value, name: Name = NAMELE
             raise runtime_error(b"Attempt to modify a readonly table")
         if type(target) in TABLES:
             handler = metamethod(target, b"__newindex") if get(target, key) is None else None
-            if handler is None:
+            if handler is None or key is None or key != key:  # no metamethod is asked about what is no key
                 put(run, target, key, value)
                 return
         else:

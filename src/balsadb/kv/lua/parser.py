@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Final
 
 from balsadb.kv.lua.failure import LuaSyntaxError
+from balsadb.kv.lua.folding import Folder
 from balsadb.kv.lua.lexer import END, NAME, STRING, WRONG, failure, tokens
 from balsadb.kv.lua.limits import (
     CHAIN_MAX,
@@ -16,7 +17,6 @@ from balsadb.kv.lua.limits import (
 )
 from balsadb.kv.lua.syntax import (
     Assignment,
-    Binary,
     Block,
     Break,
     Call,
@@ -38,7 +38,6 @@ from balsadb.kv.lua.syntax import (
     Rest,
     Return,
     Statement,
-    Unary,
 )
 from balsadb.kv.lua.values import FALSE, TRUE, Value
 
@@ -71,6 +70,7 @@ class _Scope:
         self.visible: list[Local] = []
         self.loops = 0
         """Loops around the place that is read."""
+        self.folder = Folder()
 
 
 class Parser:
@@ -214,7 +214,7 @@ class Parser:
                 return self._if(line)
             case b"while":
                 self._next()
-                condition = self._expression()
+                condition = self._operand()
                 self._expect(b"do")
                 body = self._block(loop=True)
                 self._close(b"end", kind, line)
@@ -248,7 +248,7 @@ class Parser:
         cases: list[tuple[Node, list[Statement]]] = []
         while not cases or self._kind == b"elseif":
             self._next()
-            condition = self._expression()
+            condition = self._operand()
             self._expect(b"then")
             cases.append((condition, self._block()))
         otherwise = self._block() if self._take(b"else") else []
@@ -263,7 +263,7 @@ class Parser:
         scope.loops += 1
         body = self._statements()
         self._close(b"until", b"repeat", line)
-        condition = self._expression()
+        condition = self._operand()
         scope.loops -= 1
         del scope.visible[seen:]
         return Loop(line, condition, body, False)
@@ -351,14 +351,18 @@ class Parser:
             found.append(self._expression())
         return found
 
-    def _expression(self, limit: int = 0) -> Node:
+    def _expression(self) -> Node:
+        """Read an expression whose value is needed, unlike that of a condition."""
+        return self._scope.folder.used(self._operand())
+
+    def _operand(self, limit: int = 0) -> Node:
         """Read an expression up to an operator that holds its left side no stronger than `limit`."""
         self._enter()
-        kind = self._kind
+        kind, folder = self._kind, self._scope.folder
         if kind in _UNARY:
             self._next()
-            operand = self._expression(_UNARY_PRIORITY)
-            node: Node = Unary(self._last_line, kind, operand)
+            operand = self._operand(_UNARY_PRIORITY)
+            node = folder.unary(self._last_line, kind, operand)
         else:
             node = self._simple()
         while True:
@@ -367,8 +371,9 @@ class Parser:
             if left <= limit:
                 break
             self._next()
-            node = self._bounded(Binary(self._last_line, operator, node, self._expression(right)))
-            node.line = self._last_line
+            folder.infix(operator, node)
+            operand = self._operand(right)
+            node = self._bounded(folder.binary(self._last_line, operator, node, operand))
         self._levels -= 1
         return node
 
@@ -410,9 +415,9 @@ class Parser:
         """Read a variable or something in parentheses, and the fields and calls behind it."""
         line = self._line
         if self._take(b"("):
-            inner = self._expression()
+            inner = self._operand()
             self._close(b")", b"(", line)
-            node: Node = Parenthesis(line, inner)
+            node: Node = inner if isinstance(inner, Literal) else Parenthesis(line, inner)
         elif self._kind == NAME:
             node = self._variable()
         else:

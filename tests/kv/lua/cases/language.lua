@@ -375,3 +375,21 @@ local ok, e = xpcall(error, nil) return e
 local ok, e = xpcall(error, setmetatable({}, {__call = function () return 7 end})) return e
 ---
 return select('#', xpcall(error, function () return 1, 2 end))
+---
+local t = setmetatable({}, {__newindex = function () end})
+return {select(2, pcall(function () t[nil] = 1 end)), select(2, pcall(function () t[0/0] = 1 end))}
+---
+local function id(x) return x end
+local x = 0 + id(0 * -1)
+return tostring(1 / 0)
+---
+local function id(x) return x end
+return {id(0) == id(0 * -1), tostring(1 / 0)}
+---
+if false and 0 * -1 < 1 then return 1 end
+return tostring(1 / 0)
+---
+if 0 * -1 then return tostring(1 / 0) end
+---
+local function f(a, b) return b end
+return tostring(f(-0 < 1, f(1, 1 / 0)))
