@@ -9,7 +9,6 @@ from balsadb.errors import BalsaError, DataError, StorageError, UsageError
 from balsadb.kv.bookkeeping import encode_bookkeeping
 from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.deadlines import make_hint
-from balsadb.kv.libraries import FORMS
 from balsadb.kv.lua import Library
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.sessions import Session
@@ -106,7 +105,7 @@ def test_keys_expire_in_the_new_cluster_when_they_would_have_in_the_old_one(tmp_
 def test_users_and_libraries_come_back(tmp_path):
     users = Users()
     assert users.change(b"alice", [b"on", b"+get", b"~a*"], b"salt of the old cluster", 8) is None
-    library = Library(b"#!lua name=mine\nredis.register_function('f', function () end)", FORMS).kept
+    library = Library(b"#!lua name=mine\nredis.register_function('f', function () end)").kept
     held = bookkeeping(len(RECORDS), users=users.data, libraries=(library,))
     make_state(tmp_path / "state", RECORDS, held)
     store = StateStore(str(tmp_path / "state"), read_only=True)

@@ -18,19 +18,25 @@ def keys_among(records: int, databases: Plain) -> int:
     return records - sum(pages for _, _, pages in databases)
 
 
+def _with(row: list[int], database: int, value: int) -> list[int]:
+    changed = row.copy()
+    changed[database] = value
+    return changed
+
+
 class Databases:
-    """Part of the replicated state."""
+    """Part of the replicated state. A row is replaced and never changed, so a transaction shares them."""
 
     __slots__ = ("births", "generations", "keys", "pages")
 
     def __init__(self, other: Databases | None = None) -> None:
         """Begin anew, or as another one is."""
-        self.generations: list[int] = list(range(DATABASES)) if other is None else other.generations.copy()
+        self.generations: list[int] = list(range(DATABASES)) if other is None else other.generations
         """By database."""
-        self.keys: list[int] = [0] * DATABASES if other is None else other.keys.copy()
+        self.keys: list[int] = [0] * DATABASES if other is None else other.keys
         """How many each has. That of generation 0 is not counted here: its keys may be set without a look
         whether they are there, and the store of all records counts them."""
-        self.pages: list[int] = [0] * DATABASES if other is None else other.pages.copy()
+        self.pages: list[int] = [0] * DATABASES if other is None else other.pages
         """How many pages the collections of each have."""
         self.births: int = DATABASES if other is None else other.births
         """The last number that was given to a generation or to a collection with pages."""
@@ -39,6 +45,15 @@ class Databases:
         """Be as another one is, which is not used any more."""
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.births = other.pages, other.births
+
+    def count_keys(self, database: int, count: int) -> None:
+        """Note that a database has more keys than before, or fewer."""
+        if self.generations[database]:
+            self.keys = _with(self.keys, database, self.keys[database] + count)
+
+    def count_pages(self, database: int, count: int) -> None:
+        """Note that a database has more pages than before, or fewer."""
+        self.pages = _with(self.pages, database, self.pages[database] + count)
 
     def bear(self) -> int:
         """Return a number that nothing had before."""
@@ -66,14 +81,16 @@ class Databases:
         are."""
         count = self.size(database, records) + self.pages[database]
         ranges = names_of(self.generations[database])
-        self.generations[database] = self.bear()
-        self.keys[database] = self.pages[database] = 0
+        self.generations = _with(self.generations, database, self.bear())
+        self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)
         return ranges, count
 
     def swap(self, one: int, other: int) -> None:
         """Exchange two databases."""
-        for row in (self.generations, self.keys, self.pages):
-            row[one], row[other] = row[other], row[one]
+        self.generations, self.keys, self.pages = [
+            _with(_with(row, one, row[other]), other, row[one])
+            for row in (self.generations, self.keys, self.pages)
+        ]
 
     def clear(self) -> None:
         """Let all begin anew, the keys of database 0 under their own names."""

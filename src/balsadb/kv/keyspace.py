@@ -288,7 +288,7 @@ class Keyspace:
         if not self._plain and (self._prefix or self.databases.pages[self.database]):
             former = self.records.get(name)
             if former is None:
-                self.databases.keys[self.database] += bool(self.generation)
+                self.databases.count_keys(self.database, 1)
             else:
                 self._release(former, record[0])
         self.observed.note(name, self.position)
@@ -383,7 +383,7 @@ class Keyspace:
         self.observed.note(name, self.position)
         if not moved:
             self._release(record)
-        self.databases.keys[self.database] -= bool(self.generation)
+        self.databases.count_keys(self.database, -1)
         if len(record) == 4:
             self.records.hint(make_hint(record[3], name), False)
 
@@ -481,7 +481,7 @@ class Keyspace:
 
     def count_pages(self, count: int) -> None:
         """Note that the database has more pages than before, or fewer."""
-        self.databases.pages[self.database] += count
+        self.databases.count_pages(self.database, count)
         self._see_pages()
 
     def chance(self) -> Chance:

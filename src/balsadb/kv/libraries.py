@@ -10,13 +10,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.limits import LIBRARIES_BYTES_MAX, LIBRARIES_MAX
-from balsadb.kv.lua import Forms, Kept, Library
+from balsadb.kv.lua import Kept, Library
 from balsadb.kv.lua.execution import Program
 from balsadb.kv.lua.functions import split_library
 from balsadb.kv.refusals import Refused
-from balsadb.kv.reply import Distinct, Mapping, NullArray, Pairs, Refusal, Status, Text
+from balsadb.kv.reply import Refusal
 
-FORMS: Final = Forms(Status, Refusal, NullArray, Mapping, Distinct, Pairs, Text)
 """How scripts and functions reply."""
 _FUNCTION_BYTES: Final = 32
 """What a function takes besides its name and description."""
@@ -48,7 +47,7 @@ class Libraries:
             return None
         library = self._read.get(kept.source)
         if library is None:
-            library = self._read[kept.source] = Library(kept.source, FORMS)
+            library = self._read[kept.source] = Library(kept.source)
         return next(found for name, found in library.functions.items() if name.lower() == function)
 
     def load(self, source: bytes, replace: bool) -> tuple[bytes, Libraries]:
@@ -60,7 +59,7 @@ class Libraries:
 
     def read(self, source: bytes) -> Library:
         """Read a library. Raises LuaSyntaxError."""
-        return self._read.get(source) or Library(source, FORMS)
+        return self._read.get(source) or Library(source)
 
     def join(self, new: Sequence[Library], replace: bool) -> Libraries:
         """Return all libraries and new ones, which may `replace` those of their names. Raises Refused."""

@@ -16,7 +16,7 @@ import hashlib, sys
 sys.path[:0] = {paths}
 from balsadb.kv.lua import Script, ScriptError
 from kv.lua.programs import program
-from kv.lua.scripts import FORMS, few_commands
+from kv.lua.scripts import Commands, few_commands
 digest = hashlib.sha256()
 for seed in range(100):
     script = Script(program(seed).encode("latin-1"))
@@ -26,7 +26,7 @@ for seed in range(100):
         return few_commands(argv)
     for steps in 4_000_000, 3_000:
         try:
-            reply = script.run(call, [], [], FORMS, steps=steps, seed=lambda: seed)
+            reply = script.run(Commands(call, seed), [], [], steps)
         except ScriptError as error:
             reply = error.text
         digest.update(repr((reply, spent)).encode())
@@ -69,8 +69,8 @@ def test_addresses_are_numbered():
 
 def test_random_numbers_follow_the_seed():
     source = b"return {math.random(1000), math.random(1000), math.random(1000)}"
-    seven = run(source, seed=lambda: 7)
-    assert run(source, seed=lambda: 7) == seven != run(source, seed=lambda: 8)
+    seven = run(source, seed=7)
+    assert run(source, seed=7) == seven != run(source, seed=8)
     assert run(b"math.randomseed(7) " + source) == seven
 
 

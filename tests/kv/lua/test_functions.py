@@ -6,17 +6,17 @@ import pytest
 
 from balsadb.kv.lua import Library, LuaSyntaxError, ScriptError
 
-from .scripts import FORMS, few_commands
+from .scripts import Commands
 
 HEAD = b"#!lua name=mine\n"
 
 
 def library(body: bytes) -> Library:
-    return Library(HEAD + body, FORMS)
+    return Library(HEAD + body)
 
 
 def call(body: bytes, keys: list[bytes] | None = None, arguments: list[bytes] | None = None) -> object:
-    return library(body).functions[b"f"].run(few_commands, keys or [], arguments or [], FORMS)
+    return library(body).functions[b"f"].run(Commands(), keys or [], arguments or [])
 
 
 def test_a_function_gets_keys_and_arguments():
@@ -35,7 +35,7 @@ def test_a_library_says_what_it_offers():
 
 def test_what_a_function_leaves_around_it_is_gone_after_the_call():
     found = library(b"local n = 0 redis.register_function('f', function () n = n + 1 return n end)")
-    assert [found.functions[b"f"].run(few_commands, [], [], FORMS) for _ in range(3)] == [1, 1, 1]
+    assert [found.functions[b"f"].run(Commands(), [], []) for _ in range(3)] == [1, 1, 1]
 
 
 def test_an_error_names_the_function_and_its_line():
@@ -67,5 +67,5 @@ def test_an_error_names_the_function_and_its_line():
 )
 def test_a_library_that_is_none_is_refused_in_the_words_of_redis(source, text):
     with pytest.raises(LuaSyntaxError) as error:
-        Library(source, FORMS)
+        Library(source)
     assert text in error.value.text.decode()

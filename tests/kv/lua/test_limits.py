@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.lua import Script, ScriptError
 
-from .scripts import FORMS, few_commands, run
+from .scripts import Commands, run
 
 STEPS = 300_000
 """Fewer than a script has, so that the test is short: what counts is that each kind of work is counted."""
@@ -68,14 +68,14 @@ DEEP = {
 @pytest.mark.parametrize("source", ENDLESS.values(), ids=ENDLESS)
 def test_a_script_that_takes_too_much_ends(source):
     with pytest.raises(ScriptError, match=f"^ERR script ended because it took more than {STEPS} steps"):
-        Script(source).run(few_commands, [], [], FORMS, steps=STEPS)
+        Script(source).run(Commands(), [], [], steps=STEPS)
 
 
 @pytest.mark.parametrize("source", DEEP.values(), ids=DEEP)
 def test_calls_inside_one_another_have_an_end(source):
     before = sys.getrecursionlimit()
     with pytest.raises(ScriptError, match="more than 2000 calls inside one another"):
-        Script(source).run(few_commands, [], [], FORMS)
+        Script(source).run(Commands(), [], [])
     assert sys.getrecursionlimit() == before
 
 
@@ -96,7 +96,7 @@ ERRORS = {
 @pytest.mark.parametrize("source", ERRORS.values(), ids=ERRORS)
 def test_an_error_that_is_a_table_is_named_as_one(source):
     with pytest.raises(ScriptError, match=r"^ERR table: 0x000000000001 script: "):
-        Script(source).run(few_commands, [], [], FORMS)
+        Script(source).run(Commands(), [], [])
 
 
 @pytest.mark.slow
@@ -116,7 +116,7 @@ def test_a_mistake_of_the_interpreter_ends_the_script_and_not_the_nodes():
         return {}[1]
 
     with pytest.raises(ScriptError, match=r"^ERR the interpreter has failed with KeyError; nothing was done"):
-        Script(b"return pcall(redis.call, 'x')").run(fail, [], [], FORMS)
+        Script(b"return pcall(redis.call, 'x')").run(Commands(fail), [], [])
 
 
 def test_a_deep_call_is_the_same_wherever_the_interpreter_is_called_from():
@@ -156,6 +156,6 @@ def test_what_a_run_leaves_is_gone_in_the_next():
     script = Script(
         b"setfenv(1, setmetatable({}, {__index = getfenv()})) x = (rawget(getfenv(), 'x') or 0) + 1 return x"
     )
-    assert [script.run(few_commands, [], [], FORMS) for _ in range(3)] == [1, 1, 1]
+    assert [script.run(Commands(), [], []) for _ in range(3)] == [1, 1, 1]
     script = Script(b"local old = cjson.encode_max_depth() cjson.encode_max_depth(5) return old")
-    assert [script.run(few_commands, [], [], FORMS) for _ in range(2)] == [1000, 1000]
+    assert [script.run(Commands(), [], []) for _ in range(2)] == [1000, 1000]

@@ -7,7 +7,7 @@ import pytest
 from balsadb.kv.lua import Script
 from balsadb.kv.reply import Distinct, Mapping, NullArray, Pairs, Refusal, Reply, Status, Text
 
-from .scripts import FORMS, run
+from .scripts import Commands, run
 
 SHOW = b"""
 local function show(v)
@@ -62,7 +62,9 @@ def test_what_a_script_returns(source, reply):
 
 def test_a_command_gets_numbers_as_redis_writes_them():
     seen: list[list[bytes]] = []
-    Script(b"redis.call('X', 1, 1.5, 1e20, 0.1, 2 ^ 62, 1700000000.123456)").run(seen.append, [], [], FORMS)
+    Script(b"redis.call('X', 1, 1.5, 1e20, 0.1, 2 ^ 62, 1700000000.123456)").run(
+        Commands(seen.append), [], []
+    )
     assert seen == [[b"X", b"1", b"1.5", b"1e+20", b"0.1", b"4611686018427387904", b"1700000000.123456"]]
 
 

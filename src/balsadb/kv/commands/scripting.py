@@ -17,20 +17,25 @@ from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.libraries import FORMS
 from balsadb.kv.limits import CHANGE_BYTES_MAX
 from balsadb.kv.lua.execution import Program, ScriptError
 from balsadb.kv.lua.failure import LuaSyntaxError
+from balsadb.kv.lua.host import Forms, Host
 from balsadb.kv.lua.limits import STEPS_MAX
 from balsadb.kv.refusals import NOT_IN_SCRIPT, OVER_BUDGET, SCRIPT_TOO_LARGE, Refused, wrong_arity
 from balsadb.kv.reply import (
     OK,
     Blocked,
+    Distinct,
     Keyed,
+    Mapping,
+    NullArray,
+    Pairs,
     Receipt,
     Refusal,
     Reply,
     Status,
+    Text,
 )
 from balsadb.kv.store import OverlayStore
 
@@ -44,7 +49,9 @@ _NEGATIVE: Final = Refusal(b"ERR Number of keys can't be negative")
 _TOO_MANY: Final = Refusal(b"ERR Number of keys can't be greater than number of args")
 NOT_BUSY: Final = Refusal(b"NOTBUSY No scripts in execution right now.")
 _NO_DEBUGGER: Final = Refusal(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
-
+_FORMS: Final = Forms(Status, Refusal, NullArray, Mapping, Distinct, Pairs, Text)
+_OK: Final = OK  # an imported name is looked up each time, compiled or not
+_NOT_IN_SCRIPT: Final = NOT_IN_SCRIPT
 
 READS: Final = 1
 WRITES: Final = 2
@@ -53,6 +60,39 @@ WRITES: Final = 2
 
 class _Exhausted(Exception):
     """No entry has room for what the script writes."""
+
+
+class _Commands(Host):
+    """Runs the commands of one script, in its transaction."""
+
+    def __init__(self, space: Keyspace, inner: Keyspace) -> None:
+        self._space = space
+        self._inner = inner
+
+    def forms(self) -> Forms:
+        return _FORMS
+
+    def call(self, words: list[bytes]) -> Reply:
+        reply = self._inner.inside(self._inner, words, _NOT_IN_SCRIPT)
+        if reply is None or isinstance(reply, (bytes, int)) or reply is _OK:
+            return reply
+        if reply is OVER_BUDGET:
+            raise _Exhausted
+        if isinstance(reply, Blocked):
+            return reply.otherwise
+        if isinstance(reply, Keyed):
+            return [[key, value] for key, value in reply.pairs]
+        return 0 if isinstance(reply, Receipt) else reply
+
+    def looked(self) -> int:
+        found, self._inner.looked = self._inner.looked, 0
+        return found
+
+    def seed(self) -> int:
+        return self._space.chance().draw()
+
+    def may(self, words: list[bytes]) -> bool | None:
+        return self._space.users.may(self._space.asker, words)
 
 
 _TRANSACTION_STEPS: Final = 4 * STEPS_MAX
@@ -91,36 +131,10 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
     changes = OverlayStore(space.records)
     inner = space.within(changes)
     inner.position, inner.scripting = space.position, READS if reads_only else WRITES
-
-    def call(words: list[bytes]) -> Reply:
-        reply = space.inside(inner, words, NOT_IN_SCRIPT)
-        if reply is None or isinstance(reply, (bytes, int)) or reply is OK:
-            return reply
-        if reply is OVER_BUDGET:
-            raise _Exhausted
-        if isinstance(reply, Blocked):
-            return reply.otherwise
-        if isinstance(reply, Keyed):
-            return [[key, value] for key, value in reply.pairs]
-        return 0 if isinstance(reply, Receipt) else reply
-
-    def looked() -> int:
-        found, inner.looked = inner.looked, 0
-        return found
-
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
     try:
-        reply: Reply = program.run(
-            call,
-            keys,
-            arguments,
-            FORMS,
-            seed=lambda: space.chance().draw(),
-            may=lambda words: space.users.may(space.asker, words),
-            looked=looked,
-            steps=steps,
-        )
+        reply: Reply = program.run(_Commands(space, inner), keys, arguments, steps)
     except ScriptError as error:
         space.spent += inner.spent  # the work was done, though in vain
         return Refusal(error.text)
@@ -164,7 +178,8 @@ def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _evalsha(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    script = space.scripts.find(argv[1].lower()) if len(argv[1]) <= _SHA_BYTES else None
+    sha, scripts = argv[1], space.scripts
+    script = (scripts.find(sha) or scripts.find(sha.lower())) if len(sha) <= _SHA_BYTES else None
     return _NO_SCRIPT if script is None else run(space, script, argv, reads_only)
 
 

@@ -6,14 +6,14 @@ from typing import Any, Final
 
 from balsadb.kv.lua.failure import LuaError
 from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX
-from balsadb.kv.lua.replies import error_table, from_reply, shortest
+from balsadb.kv.lua.numbers import number_word
+from balsadb.kv.lua.replies import error_table, from_reply
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import COUNTED_TEXTS, Value
+from balsadb.kv.lua.values import FALSE, Value
 
+_FALSE: Final = FALSE  # an imported name is looked up each time, compiled or not
 _CALL_STEPS: Final = 40
 """What a command costs at least."""
-_WHOLE: Final = 2.0**62
-"""Whole numbers up to here become commands' words without an exponent."""
 
 
 def words_of(values: tuple[Value, ...]) -> list[bytes]:
@@ -26,17 +26,13 @@ def words_of(values: tuple[Value, ...]) -> list[bytes]:
 def _word_of_number(value: Value) -> bytes:
     if not isinstance(value, float):
         raise LuaError(error_table(b"ERR Lua redis lib command arguments must be strings or integers"))
-    text = COUNTED_TEXTS.get(value)
-    if text is not None:
-        return text
-    return b"%d" % int(value) if -_WHOLE <= value <= _WHOLE and value.is_integer() else shortest(value)
+    return number_word(value)
 
 
 def _ask(run: Run, words: list[bytes]) -> Any:
     """Return the reply of a command, which costs as much as it looks at."""
-    reply = run.call(words)
-    if run.looked is not None:
-        run.spend(ITEM_STEPS * run.looked())
+    reply = run.host.call(words)
+    run.spend(ITEM_STEPS * run.host.looked())
     return reply
 
 
@@ -48,8 +44,10 @@ def call(run: Run, values: tuple[Value, ...]) -> Value:
         return reply
     if type(reply) is int:
         return float(reply)
+    if reply is None and not run.resp3:
+        return _FALSE
     found = from_reply(run, reply)
-    if type(reply) is run.forms.error:
+    if type(reply) is run.host.forms().error:
         raise LuaError(found)
     return found
 

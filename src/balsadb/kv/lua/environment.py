@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from types import CodeType, FunctionType
 from typing import Final
 
+from balsadb.kv.lua import commands
 from balsadb.kv.lua.failure import LIBRARY
 from balsadb.kv.lua.generated import Globals
 from balsadb.kv.lua.library import (
@@ -25,6 +26,7 @@ from balsadb.kv.lua.library.registration import register_function
 from balsadb.kv.lua.operations import GLOBAL_METATABLE, STRING_METATABLE
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.runtime import ipairs_of, pairs_of
+from balsadb.kv.lua.shortcuts import SHORTCUTS
 from balsadb.kv.lua.values import FrozenTable, GlobalTable, Value
 
 _STEPS_A_SECOND: Final = 5_000_000
@@ -71,8 +73,9 @@ SINGLE: Final = frozenset(
     )
 )
 ITERATORS: Final = {base.pairs: "pairs_of", base.ipairs: "ipairs_of"}
+PACKED: Final = {redis.call: commands.call, redis.pcall: commands.pcall}
 SCRIPT: Final = Globals(
-    CONSTANTS, {b"KEYS": "run.keys", b"ARGV": "run.arguments"}, STRINGS, SINGLE, ITERATORS
+    CONSTANTS, {b"KEYS": "run.keys", b"ARGV": "run.arguments"}, STRINGS, SINGLE, ITERATORS, SHORTCUTS, PACKED
 )
 """What a script has that EVAL runs."""
 FUNCTION: Final = SCRIPT._replace(words={})

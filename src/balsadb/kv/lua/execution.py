@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from balsadb.kv.lua.environment import SCRIPT
 from balsadb.kv.lua.failure import LimitExceeded, LuaError, last_place
 from balsadb.kv.lua.generated import Globals
+from balsadb.kv.lua.host import Host
 from balsadb.kv.lua.library import coroutines
 from balsadb.kv.lua.library.base import caught, plain_text
 from balsadb.kv.lua.limits import LINE_STEPS, SOURCE_STEPS, STEPS_MAX
 from balsadb.kv.lua.loader import Chunk
-from balsadb.kv.lua.replies import Forms, to_reply
+from balsadb.kv.lua.numbers import to_string
+from balsadb.kv.lua.replies import to_reply
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import TABLES, Function, GlobalTable, Value, get, to_string
+from balsadb.kv.lua.values import TABLES, Function, GlobalTable, get
 
 
 class ScriptError(Exception):
@@ -41,22 +42,9 @@ class Program:
     longest = 0
     """and the longest one in this process."""
 
-    def run(
-        self,
-        call: Callable[[list[bytes]], Any],
-        keys: list[bytes],
-        arguments: list[bytes],
-        forms: Forms,
-        *,
-        seed: Callable[[], int] = int,
-        steps: int = STEPS_MAX,
-        log: Callable[[int, bytes], None] | None = None,
-        may: Callable[[list[bytes]], bool | None] | None = None,
-        looked: Callable[[], int] | None = None,
-    ) -> Any:
-        """Return its reply. Raises ScriptError. `seed` is asked for if the script wants random numbers."""
-        run = Run(call, forms, seed, steps)
-        run.log, run.may, run.looked = log, may, looked
+    def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
+        """Return its reply. Raises ScriptError."""
+        run = Run(host, steps)
         try:
             return self.execute(run, keys, arguments)
         except _MISTAKES as error:
@@ -72,11 +60,11 @@ class Program:
         raise NotImplementedError
 
 
-def execute(run: Run, function: Function, name: bytes, *arguments: Value) -> Any:
+def execute(run: Run, function: Function, name: bytes) -> Any:
     """Call a function and return its reply. Raises ScriptError, which gives the function this name."""
     # It is raised behind the others, or they would keep all that the script had.
     try:
-        value = function(run, *arguments)
+        value = function(run)
         if type(value) is tuple:
             value = value[0] if value else None
         return value if type(value) is bytes else to_reply(run, value)

@@ -302,7 +302,7 @@ class ExpressionWriter:
             elif place == len(node.fields) and isinstance(value, Call | Rest):
                 several = self.several(value)
                 self.numbered_fields(table, number, items)
-                self.put(f"extend(run, {table}, {number + len(items)}, {several})")
+                self.put(f"extend(run, {table}, {number + len(items)}, ({several},))")
                 items = []
             else:
                 found = self.value(value)
@@ -337,25 +337,25 @@ class ExpressionWriter:
         return Variable(node.line, name)
 
     def several(self, node: Call | Rest) -> str:
-        """Return Python for a tuple of all values of a call or of `...`."""
+        """Return Python for all values of a call or of `...`, with a star unless it is always one."""
         if isinstance(node, Rest):
-            return "rest"
+            return "*rest"
         name = self.module.temporary()
         if self.call(node, f"{name} = "):
-            return f"({name},)"
-        return f"({name} if type({name}) is tuple else ({name},))"
+            return name
+        return f"*({name} if type({name}) is tuple else ({name},))"
 
-    def listed(self, nodes: Sequence[Node]) -> str:
+    def listed(self, nodes: Sequence[Node]) -> list[str]:
         """Return Python for values in a row, the last of which may stand for several."""
         if not nodes or not isinstance(nodes[-1], Call | Rest):
-            return ", ".join(self.sure(self.values(nodes)))
+            return self.sure(self.values(nodes))
         values, last = self.values(nodes[:-1]), nodes[-1]
         if isinstance(last, Rest):
             self.put(f"run.steps -= len(rest) // {REST_A_STEP}")
         start = len(self.lines)
         several = self.several(last)
         self.settle(values, start)
-        return ", ".join([*self.sure(values), f"*{several}"])
+        return [*self.sure(values), several]
 
     def call(self, node: Call, target: str, tail: bool = False) -> bool:
         """Write a call; tell whether it always returns one value."""
@@ -377,7 +377,7 @@ class ExpressionWriter:
             if not called.isidentifier():
                 called = self.held(value).text
             function = value.constant if isinstance(value, Constant) else None
-        words += filter(None, [arguments])
+        words += arguments
         self.line = node.line
         site = Site(node.line, *name, called, tail)
         is_known = type(function) is FunctionType
@@ -385,9 +385,20 @@ class ExpressionWriter:
         if self.is_twin and not is_known:
             words.insert(1, called)
             self.put(f"{target}yield from invoke({', '.join(words)})", site)
+        elif is_known:
+            self.put(target + self.library_call(function, arguments), site)
         else:
             self.put(f"{target}{called}({', '.join(words)})", site)
         return is_known and function in self.known.single
+
+    def library_call(self, function: Value, arguments: list[str]) -> str:
+        """Return Python for the call of a function that is known."""
+        known, constant = self.known, self.module.constant
+        if function in known.packed:
+            return f"{constant(known.packed[function])}(run, {packed(arguments)})"
+        if arguments and not arguments[-1].startswith("*"):
+            function = known.shortcuts.get((function, len(arguments)), function)
+        return f"{constant(function)}({', '.join(['run', *arguments])})"
 
     def method(self, node: Call) -> tuple[str, str]:
         """Return the method of `value:method()`, and the value."""
@@ -404,6 +415,11 @@ class ExpressionWriter:
             [f"{name} = again({self.module.slow(found)})"],
         )
         return name, text
+
+
+def packed(values: Sequence[str]) -> str:
+    """Return Python for a tuple of values."""
+    return f"({''.join([f'{value}, ' for value in values])})"
 
 
 def _is_and(node: Node) -> bool:

@@ -6,9 +6,13 @@ has the sign of the first one that was added, and `1 / 0` may be `-inf` behind a
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsadb.kv.lua.expressions import EVENTS, boolean
 from balsadb.kv.lua.operations import ARITHMETIC, is_true
 from balsadb.kv.lua.syntax import Binary, Literal, Node, Parenthesis, Unary
+
+_CHOICES: Final = (b"and", b"or")
 
 
 def _numeral(node: Node) -> float | None:
@@ -24,7 +28,7 @@ class Folder:
     def used(self, node: Node) -> Node:
         """Return an expression whose value is needed: the number that it ends with becomes a constant."""
         last = node
-        while isinstance(last, Parenthesis) or (isinstance(last, Binary) and last.operator in (b"and", b"or")):
+        while isinstance(last, Parenthesis) or (isinstance(last, Binary) and last.operator in _CHOICES):
             last = last.inner if isinstance(last, Parenthesis) else last.right
         if isinstance(last, Literal) and _numeral(last) == 0:
             if self._zero is None:
@@ -50,7 +54,7 @@ class Folder:
 
     def binary(self, line: int, operator: bytes, left: Node, right: Node) -> Node:
         """Return `left + right` and so on."""
-        if operator in (b"and", b"or"):
+        if operator in _CHOICES:
             goes_on = isinstance(left, Literal) and is_true(left.value) is (operator == b"and")
             return right if goes_on and isinstance(right, Literal) else Binary(line, operator, left, right)
         a, b = _numeral(left), _numeral(right)

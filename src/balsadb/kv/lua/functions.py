@@ -9,17 +9,18 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from balsadb.kv.lua.arrays import array
 from balsadb.kv.lua.environment import FUNCTION, LOADING
 from balsadb.kv.lua.execution import Program, error_text, execute, give_globals
 from balsadb.kv.lua.failure import LimitExceeded, LuaError, LuaSyntaxError
+from balsadb.kv.lua.host import Host
 from balsadb.kv.lua.library.registration import FLAGS, NAME, NAME_ERROR, Registered
 from balsadb.kv.lua.limits import STEPS_MAX
 from balsadb.kv.lua.loader import Chunk
 from balsadb.kv.lua.records import Described, Kept
-from balsadb.kv.lua.replies import Forms
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.script import shebang
-from balsadb.kv.lua.values import Value, array
+from balsadb.kv.lua.values import Value
 
 _TIMEOUT: Final = b"ERR FUNCTION LOAD timeout: the library took more than %d steps to load" % STEPS_MAX
 _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
@@ -28,14 +29,14 @@ _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
 class Library:
     """A library that was read."""
 
-    def __init__(self, source: bytes, forms: Forms) -> None:
+    def __init__(self, source: bytes) -> None:
         """Read it. Raises LuaSyntaxError with the text of the reply."""
         name, text = split_library(source)
         try:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
-        run = Run(_no_command, forms)
+        run = Run(Host())  # no function that calls commands is in reach of a library that loads
         try:
             found = self.register(run)
         except LimitExceeded:
@@ -73,14 +74,10 @@ class LibraryFunction(Program):
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
         name = self.described.name
 
-        def call(run: Run, *values: Value) -> Value:
-            return self._library.register(run)[name].function(run, *values)
+        def call(run: Run) -> Value:
+            return self._library.register(run)[name].function(run, array([*keys]), array([*arguments]))
 
-        return execute(run, call, name, array([*keys]), array([*arguments]))
-
-
-def _no_command(_: list[bytes]) -> Any:
-    raise AssertionError("no function to call commands is in reach of a library that loads")
+        return execute(run, call, name)
 
 
 def split_library(source: bytes) -> tuple[bytes, bytes]:

@@ -26,6 +26,10 @@ class Globals(NamedTuple):
     """Functions that always return one value."""
     iterators: Mapping[Function, str]
     """`pairs` and `ipairs`, and what loops over the same in Python."""
+    shortcuts: Mapping[tuple[Function, int], Function]
+    """What is called in the place of a function with so many arguments."""
+    packed: Mapping[Function, Function]
+    """The same for any number of them, which come in a tuple."""
 
 
 class Module:

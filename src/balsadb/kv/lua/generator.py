@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.lua.expression_writer import NEW_STEPS, ExpressionWriter, is_constant
+from balsadb.kv.lua.expression_writer import NEW_STEPS, ExpressionWriter, is_constant, packed
 from balsadb.kv.lua.expressions import Constant, Expression, Store, Variable, is_countable
 from balsadb.kv.lua.failure import LuaSyntaxError, Site
 from balsadb.kv.lua.generated import LEAVE, Globals, Line, Module
@@ -167,7 +167,7 @@ class FunctionWriter(ExpressionWriter):
         """Return exactly `count` values."""
         if 0 < len(nodes) < count and isinstance(nodes[-1], Call | Rest):
             names = [self.module.temporary() for _ in range(count)]
-            self.put(f"{', '.join(names)} = adjust({count}, {self.listed(nodes)})")
+            self.put(f"{', '.join(names)} = adjust({count}, {', '.join(self.listed(nodes))})")
             return [Variable(self.line, name) for name in names]
         values: Sequence[Expression] = self.values(nodes)
         if any(value.fails for value in values[count:]):
@@ -304,8 +304,7 @@ class FunctionWriter(ExpressionWriter):
         elif len(nodes) == 1 and not isinstance(nodes[0], Rest):
             [text] = self.sure([self.value(nodes[0])])
         else:
-            listed = self.listed(nodes)
-            text = f"({listed},)" if nodes else "()"
+            text = packed(self.listed(nodes))
         self.put(LEAVE)
         self.put(f"return {text}")
 
@@ -407,4 +406,4 @@ class FunctionWriter(ExpressionWriter):
         words = self.listed(call.arguments)
         self.line = node.line
         site = Site(node.line, b"global", call.function.name, loop)
-        return f"{loop}({', '.join(filter(None, ['run', words]))})", site
+        return f"{loop}({', '.join(['run', *words])})", site

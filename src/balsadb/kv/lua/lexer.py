@@ -6,7 +6,8 @@ import re
 from typing import Final, NamedTuple
 
 from balsadb.kv.lua.failure import LuaSyntaxError
-from balsadb.kv.lua.values import Value, parse_number
+from balsadb.kv.lua.numbers import parse_number
+from balsadb.kv.lua.values import Value
 
 KEYWORDS: Final = frozenset(
     b"and break do else elseif end false for function if in local nil not or repeat return then true until"

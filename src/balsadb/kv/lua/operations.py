@@ -10,9 +10,11 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Final
 
+from balsadb.kv.lua.arrays import length
 from balsadb.kv.lua.failure import described, runtime_error
 from balsadb.kv.lua.limits import LIBRARY_CALL_DEPTH, SHORT_BYTES_MAX
 from balsadb.kv.lua.mathematics import power
+from balsadb.kv.lua.numbers import to_number, to_string
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import (
     ABSENT,
@@ -27,10 +29,7 @@ from balsadb.kv.lua.values import (
     TableWithMetatable,
     Userdata,
     Value,
-    border,
     get,
-    to_number,
-    to_string,
 )
 
 Name = tuple[bytes, bytes]
@@ -161,20 +160,6 @@ def put(run: Run, table: Table, key: Value, value: Value) -> None:
 
 ELEMENT_STEPS: Final = 8
 """What a new element of a table costs: it takes some 130 bytes."""
-
-
-_SEARCH_STEPS: Final = 20
-"""What the length of a table costs that has other fields, or had more elements."""
-
-
-def length(run: Run, value: Value) -> float:
-    """Return `#value`, which has no metamethod for strings and tables."""
-    size = len(value)
-    if type(value) is bytes:
-        return float(size)
-    if size and get(value, float(size)) is None:
-        run.steps -= _SEARCH_STEPS
-    return float(border(value))
 
 
 def length_of(run: Run, value: Value, name: Name) -> Value:

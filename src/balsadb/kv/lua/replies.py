@@ -2,78 +2,14 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from balsadb.kv.lua.arrays import array, ordered_keys
 from balsadb.kv.lua.failure import LuaError
 from balsadb.kv.lua.limits import REPLY_DEPTH_MAX
+from balsadb.kv.lua.numbers import shortest, to_long
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import (
-    FALSE,
-    TABLES,
-    TRUE,
-    Boolean,
-    Table,
-    Value,
-    array,
-    get,
-    ordered_keys,
-    to_long,
-)
-
-
-class Forms(NamedTuple):
-    """The caller's types of replies.
-
-    Bytes, whole numbers, floats, booleans, None and lists stand for themselves.
-    """
-
-    status: Callable[[bytes], Any]
-    """A simple string, with its `text`."""
-    error: Callable[[bytes], Any]
-    """An error, with its `text`: code and message."""
-    null_array: Callable[[], Any]
-    """The absent array."""
-    mapping: Callable[[list[tuple[Any, Any]]], Any]
-    """Keys with values, with its `pairs`."""
-    distinct: Callable[[list[Any]], Any]
-    """A set, with its `items`."""
-    pairs: Callable[[list[tuple[Any, Any]]], Any]
-    """Members with what belongs to each, with its `pairs`: in RESP2 a flat array, in RESP3 one of pairs."""
-    lines: Callable[[bytes], Any]
-    """A verbatim string, with its `text`."""
-
-
-_PLAIN_EXPONENTS: Final = 7
-"""Zeros that are written out before a number gets an exponent."""
-
-
-def shortest(number: float) -> bytes:
-    """Return the shortest text that stands for a number, written as Redis 7.4 does."""
-    if not math.isfinite(number):
-        return b"nan" if number != number else b"inf" if number > 0 else b"-inf"
-    if not number:
-        return b"-0" if math.copysign(1.0, number) < 0 else b"0"
-    text = repr(number)
-    if "e" not in text and len(text) - text.index(".") <= _PLAIN_EXPONENTS:
-        return text.removesuffix(".0").encode()
-    text, _, power = text.removeprefix("-").partition("e")
-    whole, _, part = text.partition(".")
-    digits = (whole + part).rstrip("0")
-    # Behind the last digit; negative if the point is before it.
-    zeros = int(power or 0) + len(whole) - len(digits)
-    digits = digits.lstrip("0")
-    exponent = abs(zeros + len(digits) - 1)
-    if zeros >= 0 and exponent < len(digits) + _PLAIN_EXPONENTS:
-        text = digits + "0" * zeros
-    elif zeros < 0 and (zeros > -_PLAIN_EXPONENTS or exponent < 4):
-        point = len(digits) + zeros
-        text = f"{digits[:point]}.{digits[point:]}" if point > 0 else f"0.{'0' * -point}{digits}"
-    else:
-        part = f".{digits[1:]}" if len(digits) > 1 else ""
-        text = f"{digits[0]}{part}e{'+' if zeros + len(digits) > 0 else '-'}{exponent}"
-    return f"{'-' if number < 0 else ''}{text}".encode()
+from balsadb.kv.lua.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
 
 
 def error_table(text: bytes) -> Table:
@@ -105,7 +41,7 @@ def from_reply(run: Run, reply: Any) -> Value:
 
 
 def _from_form(run: Run, reply: Any) -> Value:
-    forms, kind = run.forms, type(reply)
+    forms, kind = run.host.forms(), type(reply)
     if kind is forms.error:
         return Table({b"err": reply.text, b"ignore_error_stats_update": TRUE})
     if kind is forms.status:
@@ -173,7 +109,7 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
 
 def _special(run: Run, table: Table, depth: int) -> Any:
     """Return what a table with one of Redis' fields stands for, or None."""
-    forms = run.forms
+    forms = run.host.forms()
     verbatim: Value
     fields: Value
     members: Value

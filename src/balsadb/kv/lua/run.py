@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.lua.failure import LimitExceeded, runtime_error
+from balsadb.kv.lua.host import Host
 from balsadb.kv.lua.limits import BYTES_A_STEP, DEPTH_MAX, REPLY_BYTES_MAX, STEPS_MAX
 from balsadb.kv.lua.values import Function, Table, Value
 
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from balsadb.kv.lua.library.coroutines import Coroutine
     from balsadb.kv.lua.library.json import Settings
     from balsadb.kv.lua.library.registration import Registered
-    from balsadb.kv.lua.replies import Forms
 
 _DEPTH_AT_HAND: Final = 50
 """Python has room for this many calls by default."""
@@ -37,18 +37,10 @@ class Run:
     environment: Table
     """The global variables, for a script that may treat them as a table."""
 
-    def __init__(
-        self,
-        call: Callable[[list[bytes]], Any],
-        forms: Forms,
-        seed: Callable[[], int] = int,
-        steps: int = STEPS_MAX,
-    ) -> None:
+    def __init__(self, host: Host, steps: int = STEPS_MAX) -> None:
         self.steps = self.steps_max = steps
         """What is left of them."""
-        self.call = call
-        self.forms = forms
-        self.seed = seed
+        self.host = host
         self.depth = 0
         """Calls inside one another."""
         self.depth_seen = _DEPTH_AT_HAND
@@ -63,12 +55,6 @@ class Run:
         """State of the random numbers, once there was one."""
         self.coroutine: Coroutine | None = None
         """What runs now, if that is one."""
-        self.log: Callable[[int, bytes], None] | None = None
-        """Takes what the script writes into the log."""
-        self.may: Callable[[list[bytes]], bool | None] | None = None
-        """Tells whether the user may run a command, or None if there is no such command."""
-        self.looked: Callable[[], int] | None = None
-        """Returns how many items commands have looked at since it was asked last."""
         self.registered: dict[bytes, Registered] | None = None
         """Functions of the library that loads, if one does."""
         self.names: dict[Value, int] = {}

@@ -2,39 +2,21 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Generator, Iterable, Iterator
-from itertools import chain, count, islice
+from collections.abc import Generator, Iterator
+from itertools import chain, count
 from typing import Any, Final
 
+from balsadb.kv.lua.arrays import array, length, ordered_keys
 from balsadb.kv.lua.expressions import FAILED, Expression
-from balsadb.kv.lua.failure import runtime_error, wrong_type
-from balsadb.kv.lua.operations import is_true, length, modulo, put, raise_to, weigh
+from balsadb.kv.lua.failure import wrong_type
+from balsadb.kv.lua.loops import counted
+from balsadb.kv.lua.numbers import COUNTED, number_of, number_text
+from balsadb.kv.lua.operations import is_true, modulo, put, raise_to, weigh
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import (
-    ABSENT,
-    COUNTED,
-    FALSE,
-    TABLES,
-    TRUE,
-    Again,
-    Function,
-    Table,
-    Value,
-    array,
-    get,
-    number_of,
-    number_text,
-    ordered_keys,
-    to_number,
-)
+from balsadb.kv.lua.values import ABSENT, FALSE, TABLES, TRUE, Again, Function, Table, Value, get
 
 _AGAIN_STEPS: Final = 40
 """What it costs that a quick way fails: Python's error takes a microsecond."""
-_BLOCKS: Final = (8, 64, 512)
-"""Rounds of a loop that are paid for together: few at first, as many loops end early."""
-_WHOLE: Final = 2.0**53
-"""Whole numbers from here on have gaps between them."""
 
 
 def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
@@ -78,56 +60,6 @@ def numbered(run: Run, values: tuple[Value, ...]) -> Table:
 
 
 # -------------------------------------------------------------------------------- loops
-
-
-def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) -> Iterable[float]:
-    """Return the numbers of a loop, each of whose rounds takes `steps`."""
-    if first == step == 1.0 and type(last) is float and last <= _BLOCKS[1]:
-        size = int(last) if last >= 1 else 0
-        run.spend(size * steps)
-        return COUNTED[:size]
-    is_once = type(first) is type(last) is type(step) is float and first <= last < first + step
-    if is_once and first.is_integer() and step.is_integer() and abs(first) < _WHOLE:
-        run.spend(steps)
-        return (first,)
-    bounds = []
-    for name, value in (b"initial value", first), (b"limit", last), (b"step", step):
-        number = to_number(value)
-        if number is None:
-            raise runtime_error(b"'for' %b must be a number" % name)
-        bounds.append(number)
-    start, end, step = bounds
-    is_short = abs(end - start) <= _BLOCKS[0] * abs(step)
-    if is_short and step and step.is_integer() and start.is_integer() and abs(start) < _WHOLE:
-        numbers = range(int(start), math.floor(end) + 1 if step > 0 else math.ceil(end) - 1, int(step))
-        run.spend(len(numbers) * steps)
-        return tuple(map(float, numbers))
-    return chain.from_iterable(_blocks(run, steps, start, end, step))
-
-
-def _blocks(run: Run, steps: int, number: float, end: float, step: float) -> Iterator[Iterable[float]]:
-    """Yield the numbers of a loop in blocks."""
-    sizes = chain(_BLOCKS, iter(lambda: _BLOCKS[-1], None))
-    whole = number.is_integer() and step.is_integer() and step and max(abs(number), abs(end)) < _WHOLE
-    left = int((end - number) // step) + 1 if whole else 0
-    for size in sizes:
-        if whole:
-            if left <= 0:
-                return
-            size = min(size, left)
-            left -= size
-            run.spend(size * steps)
-            yield islice(count(number, step), size)
-            number += size * step
-            continue
-        block: list[float] = []
-        while len(block) < size and (number <= end if step > 0 else end <= number):
-            block.append(number)
-            number += step
-        if not block:
-            return
-        run.spend(len(block) * (steps + 1))
-        yield block
 
 
 def pairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[Value, Value]]:

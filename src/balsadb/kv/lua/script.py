@@ -5,13 +5,13 @@ from __future__ import annotations
 from hashlib import sha1
 from typing import Any
 
+from balsadb.kv.lua.arrays import array
 from balsadb.kv.lua.environment import SCRIPT
 from balsadb.kv.lua.execution import Program, execute, give_globals
 from balsadb.kv.lua.failure import LuaSyntaxError
 from balsadb.kv.lua.library.registration import FLAGS
 from balsadb.kv.lua.loader import Chunk
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import array
 
 
 class Script(Program):

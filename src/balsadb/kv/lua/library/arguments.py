@@ -6,17 +6,8 @@ from types import FunctionType
 from typing import Final
 
 from balsadb.kv.lua.failure import bad_argument, wrong_type
-from balsadb.kv.lua.values import (
-    ABSENT,
-    TABLES,
-    Function,
-    Table,
-    Value,
-    number_text,
-    parse_number,
-    to_int,
-    to_long,
-)
+from balsadb.kv.lua.numbers import number_text, parse_number, to_int, to_long
+from balsadb.kv.lua.values import ABSENT, TABLES, Function, Table, Value
 
 _INT: Final = 2.0**31
 

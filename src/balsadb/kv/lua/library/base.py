@@ -7,6 +7,7 @@ import sys
 from types import FunctionType
 from typing import Final
 
+from balsadb.kv.lua.arrays import border, ordered_keys
 from balsadb.kv.lua.failure import (
     LuaError,
     bad_argument,
@@ -16,12 +17,12 @@ from balsadb.kv.lua.failure import (
     where,
 )
 from balsadb.kv.lua.library import arguments
+from balsadb.kv.lua.numbers import COUNTED, number_text, parse_number, to_number, to_string
 from balsadb.kv.lua.operations import call, first, is_true, metamethod, metatable_of, weigh
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.runtime import environment, spread
 from balsadb.kv.lua.values import (
     ABSENT,
-    COUNTED,
     FALSE,
     TABLES,
     TRUE,
@@ -32,13 +33,7 @@ from balsadb.kv.lua.values import (
     TableWithMetatable,
     Userdata,
     Value,
-    border,
     get,
-    number_text,
-    ordered_keys,
-    parse_number,
-    to_number,
-    to_string,
 )
 
 RESULTS_MAX: Final = 8_000
@@ -213,6 +208,10 @@ def select(run: Run, place: Value = ABSENT, *values: Value) -> Value:
     return values[start - 1 :]
 
 
+UNPACK_STEPS: Final = 3
+"""What each value of `unpack` costs."""
+
+
 def unpack(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = ABSENT, *_: Value) -> Value:
     table = arguments.table(1, value)
     start = arguments.integer(2, first, 1)
@@ -223,7 +222,7 @@ def unpack(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value =
     given = 1 + (first is not ABSENT) + (last is not ABSENT)
     if size + given > RESULTS_MAX:
         raise error(b"too many results to unpack")
-    run.spend(3 * size)
+    run.spend(UNPACK_STEPS * size)
     if start == 1 and end <= len(COUNTED):
         return tuple(map(table.get, COUNTED[:end]))
     return tuple(map(table.get, map(float, range(start, end + 1))))

@@ -8,8 +8,9 @@ from operator import and_, or_, xor
 from typing import Final
 
 from balsadb.kv.lua.failure import wrong_type
+from balsadb.kv.lua.numbers import to_number
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import ABSENT, Function, Value, to_number
+from balsadb.kv.lua.values import ABSENT, Function, Value
 
 _ALL: Final = 0xFFFF_FFFF
 _SMALL: Final = 2.0**31

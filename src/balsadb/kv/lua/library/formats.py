@@ -8,8 +8,9 @@ from typing import Final
 
 from balsadb.kv.lua.failure import bad_argument, error
 from balsadb.kv.lua.library import arguments
+from balsadb.kv.lua.numbers import to_long, to_natural
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import ABSENT, Value, to_long, to_natural
+from balsadb.kv.lua.values import ABSENT, Value
 
 _ITEM: Final = re.compile(rb"([-+ #0]*)([0-9]{0,2})(?:(\.)([0-9]{0,2}))?(.?)", re.DOTALL)
 _FLAGS_MAX: Final = 5

@@ -7,8 +7,10 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from balsadb.kv.lua.arrays import ordered_keys
 from balsadb.kv.lua.failure import LuaError, bad_argument, error, wrong_type
 from balsadb.kv.lua.library import arguments
+from balsadb.kv.lua.numbers import parse_number
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import (
     FALSE,
@@ -22,8 +24,6 @@ from balsadb.kv.lua.values import (
     Table,
     Value,
     get,
-    ordered_keys,
-    parse_number,
 )
 
 _INT_MAX: Final = 2**31 - 1

@@ -6,20 +6,11 @@ import math
 import struct
 from typing import Final
 
+from balsadb.kv.lua.arrays import border, ordered_keys
 from balsadb.kv.lua.failure import bad_argument, error
 from balsadb.kv.lua.library import arguments
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import (
-    ABSENT,
-    FALSE,
-    TABLES,
-    TRUE,
-    Table,
-    Value,
-    border,
-    get,
-    ordered_keys,
-)
+from balsadb.kv.lua.values import ABSENT, FALSE, TABLES, TRUE, Table, Value, get
 
 _NESTING_MAX: Final = 16
 """Tables inside one another that are packed; a deeper one becomes nil."""

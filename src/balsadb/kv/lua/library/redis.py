@@ -7,17 +7,10 @@ from typing import Final
 
 from balsadb.kv.lua import commands
 from balsadb.kv.lua.failure import LuaError
+from balsadb.kv.lua.numbers import to_long, to_number, to_string
 from balsadb.kv.lua.replies import error_table
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import (
-    FALSE,
-    TRUE,
-    Table,
-    Value,
-    to_long,
-    to_number,
-    to_string,
-)
+from balsadb.kv.lua.values import FALSE, TRUE, Table, Value
 
 VERSION: Final = 7, 4, 1
 """As HELLO and INFO say."""
@@ -65,8 +58,9 @@ def log(run: Run, *values: Value) -> Value:
         raise LuaError(error_table(b"ERR First argument must be a number (log level)."))
     if not 0 <= to_long(level) <= 3:
         raise LuaError(error_table(b"ERR Invalid log level."))
-    if run.log is not None:
-        run.log(to_long(level), b" ".join(text for text in map(to_string, values[1:]) if text is not None))
+    parts = [text for text in map(to_string, values[1:]) if text is not None]
+    run.spend_bytes(sum(map(len, parts)))
+    run.host.log(to_long(level), b" ".join(parts))
     return ()
 
 
@@ -91,7 +85,7 @@ def set_repl(run: Run, *values: Value) -> Value:
 
 
 def acl_check_cmd(run: Run, *values: Value) -> Value:
-    allowed = run.may is None or run.may(commands.words_of(values))
+    allowed = run.host.may(commands.words_of(values))
     if allowed is None:
         raise LuaError(error_table(b"ERR Invalid command passed to redis.acl_check_cmd()"))
     return TRUE if allowed else FALSE

@@ -6,10 +6,12 @@ import re
 from types import FunctionType
 from typing import Final, NamedTuple
 
+from balsadb.kv.lua.arrays import ordered_keys
 from balsadb.kv.lua.failure import LuaError
+from balsadb.kv.lua.numbers import to_string
 from balsadb.kv.lua.replies import error_table
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import TABLES, Function, Table, Value, get, ordered_keys, to_string
+from balsadb.kv.lua.values import TABLES, Function, Table, Value, get
 
 FLAGS: Final = b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"
 """What a script or a function may say about itself, in the order in which it is shown."""

@@ -10,10 +10,11 @@ from balsadb.kv.lua.failure import bad_argument, error
 from balsadb.kv.lua.library import arguments
 from balsadb.kv.lua.library.formats import format_
 from balsadb.kv.lua.limits import BYTES_A_STEP
+from balsadb.kv.lua.numbers import to_string
 from balsadb.kv.lua.operations import call, first, index, is_true
 from balsadb.kv.lua.patterns import Match, Pattern, PatternError, compiled
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import ABSENT, TABLES, TYPE_NAMES, Value, to_string
+from balsadb.kv.lua.values import ABSENT, TABLES, TYPE_NAMES, Value
 
 _SPECIAL: Final = b"^$*+?.([%-"
 """Without one of these a pattern is a plain text."""

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 
 from balsadb.kv.lua.failure import bad_argument, error
 from balsadb.kv.lua.library import arguments
+from balsadb.kv.lua.numbers import to_long, to_natural
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import ABSENT, Value, to_long, to_natural
+from balsadb.kv.lua.values import ABSENT, Value
 
 _SIZES: Final = {b"b": 1, b"h": 2, b"l": 8, b"t": 8, b"f": 4, b"d": 8, b"x": 1}
 _INTEGERS: Final = b"bBhHlLTiI"

@@ -4,23 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.lua.arrays import border, ordered_keys
 from balsadb.kv.lua.failure import LuaError, error
 from balsadb.kv.lua.library import arguments
+from balsadb.kv.lua.numbers import COUNTED, to_string
 from balsadb.kv.lua.operations import call, first, is_true, less, put
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import (
-    ABSENT,
-    COUNTED,
-    TYPE_NAMES,
-    FrozenTable,
-    Function,
-    Table,
-    Value,
-    border,
-    get,
-    ordered_keys,
-    to_string,
-)
+from balsadb.kv.lua.values import ABSENT, TYPE_NAMES, FrozenTable, Function, Table, Value, get
 
 _NUMBER_STEPS: Final = 8
 """What it costs to write a number."""

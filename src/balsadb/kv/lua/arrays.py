@@ -1,0 +1,67 @@
+"""Tables whose keys are the numbers from 1 on."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.lua.numbers import COUNTED
+from balsadb.kv.lua.run import Run
+from balsadb.kv.lua.values import Again, Table, Value
+
+_SEARCH_STEPS: Final = 20
+"""What the length of a table costs that has other fields, or had more elements."""
+
+
+def border(table: dict[Value, Value]) -> int:
+    """Return a length: the number of an element behind which there is none."""
+    low, high = 0, len(table)
+    if not high:
+        return 0
+    if table.get(float(high)) is not None:
+        low, high = high, high + 1
+        while table.get(float(high)) is not None:  # only in a table with holes
+            low, high = high, 2 * high
+    while high - low > 1:
+        middle = (low + high) // 2
+        if table.get(float(middle)) is None:
+            high = middle
+        else:
+            low = middle
+    return low
+
+
+def ordered_keys(table: Table) -> list[Value]:
+    """Return the keys in the order of `pairs`: 1 to the length, then the others as they came in."""
+    if table.get(1.0) is None:
+        return list(table)
+    length = border(table)
+    numbers = list(COUNTED[:length]) if length <= len(COUNTED) else list(map(float, range(1, length + 1)))
+    if length == len(table) and all(map(table.__contains__, numbers)):
+        return numbers
+    return numbers + [
+        key for key in table if type(key) is not float or not 1 <= key <= length or not key.is_integer()
+    ]
+
+
+def array(values: list[Value] | tuple[Value, ...]) -> Table:
+    """Return a table of values, numbered from 1."""
+    if len(values) <= 8:
+        table = Table()
+        for number, value in zip(COUNTED, values, strict=False):
+            table[number] = value
+        return table
+    if len(values) <= len(COUNTED):
+        return Table(zip(COUNTED, values, strict=False))
+    return Table(zip(map(float, range(1, len(values) + 1)), values, strict=True))
+
+
+def length(run: Run, value: Value) -> float:
+    """Return `#value`, which has no metamethod for strings and tables."""
+    if isinstance(value, bytes):
+        return float(len(value))
+    if not isinstance(value, dict):
+        raise Again
+    size = len(value)
+    if size and value.get(float(size)) is None:
+        run.steps -= _SEARCH_STEPS
+    return float(border(value))
