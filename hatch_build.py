@@ -105,7 +105,7 @@ BY_HAND = ("server/runtime/sync_loop.c",) if sys.platform == "linux" else ()
 """Modules that are written in C: the compiler's own code never lets go of Python's lock."""
 
 TRIAL = """
-import asyncio, subprocess, sys
+import asyncio, hashlib, subprocess, sys
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
 
@@ -117,7 +117,13 @@ async def put(servers):
         for number in range(100):
             await asyncio.gather(*(clerk.put(f"{number}:{i}", "value") for i in range(64)))
 
-SCRIPT = "redis.call('lpush', KEYS[1], redis.call('incr', KEYS[2])) return redis.call('expire', KEYS[1], 9)"
+SCRIPT = (
+    "local most, some = tonumber(ARGV[1]), {} "
+    "if redis.call('get', KEYS[2]) then redis.call('del', KEYS[2]) end "
+    "for i = 1, 2 do some[i] = redis.call('incr', KEYS[2]) / 7 end redis.call('lindex', KEYS[1], most) "
+    "redis.call('lpush', KEYS[1], unpack(some, 1, math.min(#some, 9))) redis.call('ltrim', KEYS[1], 0, most) "
+    "return redis.call('expire', KEYS[1], 9)"
+)
 ELEMENTS = (
     "HSET h {0} v, HGET h {0}, LPUSH l {0} v, RPOP l, LINDEX l {0}, LTRIM l 0 2000, SADD s {0} m, SREM s m, "
     "SISMEMBER s {0}, ZADD z {1} {0}, ZSCORE z {0}, ZRANK z {0}, ZRANGE z 0 9, SET {0} v NX EX 9, DEL {0}"
@@ -129,7 +135,8 @@ async def use_types(servers):
             for words in ELEMENTS.split(", "):
                 some = [words.format(number * i % 500, number).split() for i in range(64)]
                 await asyncio.gather(*(clerk.execute(*command) for command in some))
-            await asyncio.gather(*(clerk.execute("EVAL", SCRIPT, 2, f"l{i}", "n") for i in range(64)))
+            for words in ("EVAL", SCRIPT), ("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest()):
+                await asyncio.gather(*(clerk.execute(*words, 2, f"l{number * i}", "n", 9) for i in range(64)))
 
 with LocalCluster() as cluster:
     for flags in "--spread", "--spread --pipeline 16", "--pipeline 16", "":

@@ -17,12 +17,12 @@ So a million keys that expire take no more memory than a few thousand.
 from __future__ import annotations
 
 import struct
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator
 from typing import Final, Protocol
 
 from balsadb.kv.names import FIRST_OTHER, quoted, unquoted
+from balsadb.kv.sorted_bytes import SortedBytes
 
 NEAR_MAX: Final = 16_384
 """Hints in memory besides those that changed lately. Of more, the latest quarter is read from the disk again;
@@ -33,6 +33,7 @@ DEADLINE_MAX: Final = 2**63 - 1
 """No deadline is later."""
 
 _DEADLINE: Final = struct.Struct(">Q")
+_pack: Final = _DEADLINE.pack
 DEADLINE_BYTES: Final = _DEADLINE.size
 _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
 """Behind every hint."""
@@ -40,7 +41,8 @@ _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
 
 def make_hint(deadline_ms: int, name: bytes) -> bytes:
     """Return the hint of a record."""
-    return _DEADLINE.pack(deadline_ms) + unquoted(name)
+    deadline: bytes = _pack(deadline_ms)
+    return deadline + unquoted(name)
 
 
 def split_hint(hint: bytes) -> tuple[int, list[bytes]]:
@@ -69,9 +71,12 @@ class Deadlines:
     def restore(self, base: HintBase) -> None:
         """Begin anew on another base."""
         self._base = base
-        self._near: list[bytes] = []
+        self._near = SortedBytes()
         self._horizon = b""
         self._changes: dict[bytes, bool] = {}
+        self._fresh: set[bytes] = set()
+        """Those of them that the newest checkpoint certainly does not have. If they are dropped again, as by
+        a key whose deadline moves all the time, the next one need not hear of them."""
         self._cleared = False
         """True when all hints before `_changes` were cleared away."""
         self._frozen: deque[tuple[bool, dict[bytes, bool]]] = deque()
@@ -82,41 +87,39 @@ class Deadlines:
 
     def set(self, hint: bytes) -> None:
         """Add a hint, present or not."""
+        if hint < self._horizon and self._near.add(hint):
+            if hint not in self._changes:
+                self._fresh.add(hint)
+            self._shrink()
         self._changes[hint] = True
-        if hint < self._horizon:
-            near = self._near
-            at = bisect_left(near, hint)
-            if at == len(near) or near[at] != hint:
-                near.insert(at, hint)
-                self._shrink()
 
     def drop(self, hint: bytes) -> None:
         """Take a hint away, present or not."""
-        self._changes[hint] = False
+        if hint in self._fresh:
+            self._fresh.discard(hint)
+            del self._changes[hint]
+        else:
+            self._changes[hint] = False
         if hint < self._horizon:
-            at = bisect_left(self._near, hint)
-            if at < len(self._near) and self._near[at] == hint:
-                del self._near[at]
+            self._near.discard(hint)
 
     def clear(self) -> None:
         """Take all hints away, those in the base among them."""
-        self._changes, self._cleared = {}, True
-        self._near, self._horizon = [], _END
+        self._changes, self._fresh, self._cleared = {}, set(), True
+        self._near, self._horizon = SortedBytes(), _END
 
     def _shrink(self) -> None:
-        if len(self._near) > NEAR_MAX:
+        if self._near.count > NEAR_MAX:
             # By a quarter, so that the next hints don't each push out another one.
-            keep = NEAR_MAX * 3 // 4
-            self._horizon = self._near[keep]
-            del self._near[keep:]
+            self._horizon = self._near.cut(NEAR_MAX * 3 // 4)
 
     # ---------------------------------------------------------------------- due
 
     @property
     def next_ms(self) -> int | None:
         """The smallest deadline, or an earlier moment while that is not known; None when there is none."""
-        if self._near:
-            first = self._near[0]
+        if self._near.count:
+            first = self._near.first
         elif self._horizon == _END:
             return None
         else:
@@ -126,7 +129,7 @@ class Deadlines:
 
     def unknown(self, now_ms: int, limit: int) -> bytes | None:
         """Return from where on the base must be read to know `limit` due hints; None: they are known."""
-        if len(self._near) >= limit or self._horizon == _END or self._horizon >= _DEADLINE.pack(now_ms + 1):
+        if self._near.count >= limit or self._horizon == _END or self._horizon >= _DEADLINE.pack(now_ms + 1):
             return None
         return self._horizon
 
@@ -134,11 +137,11 @@ class Deadlines:
         """Return up to `limit` of the hints whose deadline is not after `now_ms`, the earliest first."""
         while self.unknown(now_ms, limit) is not None:
             self.refill()
-        return self._near[: min(limit, bisect_left(self._near, _DEADLINE.pack(now_ms + 1)))]
+        return self.known_due(now_ms, limit)
 
     def known_due(self, now_ms: int, limit: int) -> list[bytes]:
         """Return those of `due` that are in memory."""
-        return self._near[: min(limit, bisect_left(self._near, _DEADLINE.pack(now_ms + 1)))]
+        return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
     def refill(self) -> None:
         """Read the next hints from the base."""
@@ -147,7 +150,8 @@ class Deadlines:
         end = found[-1] + b"\0" if len(found) == REFILL_HINTS else _END
         known = {hint for hint in found if overlay.get(hint, True)}
         known.update(hint for hint, present in overlay.items() if present and start <= hint < end)
-        self._near += sorted(known)
+        for hint in sorted(known):
+            self._near.add(hint)
         self._horizon = end
         self._shrink()
 
@@ -183,7 +187,7 @@ class Deadlines:
         """Take the changes since the newest checkpoint for a new one."""
         changes = self._changes
         self._frozen.append((self._cleared, changes))
-        self._changes, self._cleared = {}, False
+        self._changes, self._fresh, self._cleared = {}, set(), False
         return changes
 
     def written(self) -> None:

@@ -328,6 +328,14 @@ class StateMachine:
         steps, scripts.steps = scripts.steps, 0
         return steps
 
+    def take_lines(self) -> Sequence[tuple[int, bytes]]:
+        """Return what scripts have logged since this was called last, each with its level."""
+        scripts = self._space.scripts
+        if not scripts.lines:
+            return ()
+        lines, scripts.lines = scripts.lines, []
+        return lines
+
     def takes_long(self, commands: list[list[bytes]]) -> bool:
         """Tell whether commands run a script that may take long."""
         return takes_long(self._space, commands)
@@ -392,6 +400,13 @@ class StateMachine:
             names.append(followed(self._space.generation, awaited.prefix))
         self._space.select(0)
         return names
+
+    def name_of(self, database: int, key: bytes) -> bytes:
+        """Return the name of a key's record."""
+        self._space.select(database)
+        name = self._space.name(key)
+        self._space.select(0)
+        return name
 
     def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
         """Tell whether a record was changed behind a command of the log."""

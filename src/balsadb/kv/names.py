@@ -14,7 +14,6 @@ Database 0 begins with generation 0. Its keys are therefore named as they always
 from __future__ import annotations
 
 import struct
-from functools import lru_cache
 from typing import Final, TypeAlias
 
 FIRST_OTHER: Final = b"\xff"
@@ -27,6 +26,7 @@ _FOLLOWED: Final = b"\xff\x02"
 
 _GENERATION: Final = struct.Struct(">Q")
 _NUMBER: Final = struct.Struct(">Q")
+_PAGE_NAME: Final = struct.Struct(">2sQcQQ")
 _KEY: Final = b"k"
 _PAGE: Final = b"p"
 
@@ -43,13 +43,9 @@ def _page_prefix(generation: int, birth: int) -> bytes:
     return NAMED + _GENERATION.pack(generation) + _PAGE + _NUMBER.pack(birth)
 
 
-@lru_cache(maxsize=4096)
 def page_name(generation: int, birth: int, number: int) -> bytes:
-    """Return the name of a page.
-
-    Names are kept because a command looks each up several times, and a new one must be hashed and compared.
-    """
-    return _page_prefix(generation, birth) + _NUMBER.pack(number)
+    """Return the name of a page."""
+    return _PAGE_NAME.pack(NAMED, generation, _PAGE, birth, number)
 
 
 def followed(generation: int, prefix: bytes) -> bytes:
@@ -68,9 +64,14 @@ def end_of(prefix: bytes) -> bytes:
     return stripped[:-1] + bytes([stripped[-1] + 1])
 
 
+def is_own_name(key: bytes) -> bool:
+    """Tell whether a key sorts before `FIRST_OTHER`, without a comparison that is slow once compiled."""
+    return len(key) == 0 or key[0] != 0xFF
+
+
 def quoted(key: bytes) -> bytes:
     """Return the name of a key of generation 0."""
-    return key if key < FIRST_OTHER else _QUOTED + key
+    return key if is_own_name(key) else _QUOTED + key
 
 
 def unquoted(name: bytes) -> bytes:

@@ -69,10 +69,10 @@ def _copied(items: list[Any]) -> list[Any]:
 
 def weight(value: Any) -> int:
     """Return the bytes of one item's value, besides `ITEM_BYTES`."""
-    if type(value) is bytes:
+    if isinstance(value, bytes):
         return len(value)
-    if type(value) is list or type(value) is tuple:
-        return ITEM_BYTES + sum([weight(part) for part in value])
+    if isinstance(value, (list, tuple)):
+        return ITEM_BYTES + sum(weight(part) for part in value)
     return 0
 
 
@@ -114,7 +114,7 @@ def make_leaf(keys: list[bytes], values: list[Any]) -> Leaf:
 class Branch(Page):
     """What is known of the children: the first one's least key is empty, since nothing sorts before it."""
 
-    __slots__ = ("counts", "firsts", "numbers")
+    __slots__ = ("birth", "counts", "firsts", "generation", "names", "numbers")
 
     def __init__(self, numbers: list[int], firsts: list[bytes], counts: list[int], size: int) -> None:
         self.numbers = numbers
@@ -122,10 +122,16 @@ class Branch(Page):
         """No item of a child sorts before its first; empty in the tree of a list."""
         self.counts = counts
         self.size = size
+        self.names: list[bytes] = []
+        """Of the children's pages, as far as they were needed. No part of the state; copies share it."""
+        self.generation = self.birth = 0
+        """Of the collection in which they have these names."""
 
     def copy(self) -> Branch:
         """Return a branch that can be changed while this one stays."""
-        return Branch(self.numbers.copy(), self.firsts.copy(), self.counts.copy(), self.size)
+        copy = Branch(self.numbers.copy(), self.firsts.copy(), self.counts.copy(), self.size)
+        copy.names, copy.generation, copy.birth = self.names, self.generation, self.birth
+        return copy
 
     def plain(self) -> list[Any]:
         """Return what `encode` writes."""
@@ -134,7 +140,7 @@ class Branch(Page):
     @property
     def count(self) -> int:
         """How many items are below it."""
-        return sum(self.counts)
+        return sum(count for count in self.counts)
 
 
 def make_branch(numbers: list[int], firsts: list[bytes], counts: list[int]) -> Branch:
@@ -169,7 +175,7 @@ class Collection(Page):
 
     def measure(self) -> None:
         """Bring `size` up to date after a root or `extra` has changed."""
-        self.size = PAGE_BYTES + sum([root.size for root in self.roots]) + weight(self.extra)
+        self.size = PAGE_BYTES + sum(root.size for root in self.roots) + weight(self.extra)
 
     def copy(self) -> Collection:
         """Return a collection that can be changed while this one stays."""

@@ -16,6 +16,9 @@ from balsadb.kv.lua.script import Script
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
 
+LINES_MAX: Final = 32
+LINE_BYTES_MAX: Final = 1_024
+"""Of `redis.log`: how many lines of an entry are kept, and how much of each."""
 _FULL: Final = Refusal(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, SCRIPTS_BYTES_MAX)
@@ -37,6 +40,13 @@ class Scripts:
         self._read_size = 0
         self.steps = 0
         """What scripts and functions have taken since a node has looked. No part of the state, either."""
+        self.lines: list[tuple[int, bytes]] = []
+        """Nor is what they have given to `redis.log` since then, each with its level."""
+
+    def log(self, level: int, text: bytes) -> None:
+        """Keep a line for the node's event log, unless there are many."""
+        if len(self.lines) < LINES_MAX:
+            self.lines.append((level, text[:LINE_BYTES_MAX]))
 
     def for_trial(self) -> Scripts:
         """Return the same scripts for a command that is only tried out. What was compiled is shared."""

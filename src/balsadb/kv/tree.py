@@ -51,6 +51,10 @@ class _Absent:
 ABSENT: Final = _Absent()
 """What a tree answers where there is no such item; None is a value."""
 
+# An imported name is looked up each time, compiled or not.
+_left: Final = bisect_left
+_right: Final = bisect_right
+
 _Path = list[tuple[bytes, int]]
 """From the root on: the name of each branch, and which child comes next."""
 
@@ -75,8 +79,8 @@ class Tree:
         """Return the value of a key, or ABSENT. That of a set's member is None."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
-            node = self._page(self._name(node.numbers[bisect_right(node.firsts, key) - 1]))
-        at = bisect_left(node.keys, key)
+            node = self._page(self._child(node, _right(node.firsts, key) - 1))
+        at = _left(node.keys, key)
         if at == len(node.keys) or node.keys[at] != key:
             return ABSENT
         return node.values[at] if node.values else None
@@ -86,10 +90,11 @@ class Tree:
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
-            place = bisect_right(node.firsts, key) - 1
-            before += sum(node.counts[:place])
-            node = self._page(self._name(node.numbers[place]))
-        return before + bisect_left(node.keys, key)
+            place = _right(node.firsts, key) - 1
+            for earlier in range(place):
+                before += node.counts[earlier]
+            node = self._page(self._child(node, place))
+        return before + _left(node.keys, key)
 
     def at(self, position: int) -> tuple[bytes, Any]:
         """Return key and value of the item at a position that there is; the key of a list's item is empty."""
@@ -110,8 +115,14 @@ class Tree:
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
         """Return the keys of items from a position on."""
-        chunks = self.chunks(start, len(self) if count is None else count)
-        return [key for keys, _ in chunks for key in keys]
+        found: list[bytes] = []
+        left = len(self) - start
+        left = left if count is None else min(left, count)
+        while len(found) < left:
+            leaf, at = self._find(start + len(found))
+            found += leaf.keys[at : at + left - len(found)]
+        self._space.looked += len(found)
+        return found
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
         """Return the values of items from a position on."""
@@ -132,7 +143,7 @@ class Tree:
                     break
                 position -= count
                 place += 1
-            node = self._page(self._name(node.numbers[place]))
+            node = self._page(self._child(node, place))
         return node, position
 
     def look_ahead(self, key: bytes) -> Leaf | bytes:
@@ -140,7 +151,7 @@ class Tree:
         memory."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
-            name = self._name(node.numbers[bisect_right(node.firsts, key) - 1])
+            name = self._child(node, _right(node.firsts, key) - 1)
             page = self._space.store.known(name)
             if not isinstance(page, (Leaf, Branch)):
                 return name
@@ -155,7 +166,7 @@ class Tree:
             while position >= node.counts[place]:
                 position -= node.counts[place]
                 place += 1
-            name = self._name(node.numbers[place])
+            name = self._child(node, place)
             page = self._space.store.known(name)
             if not isinstance(page, (Leaf, Branch)):
                 return name, 0
@@ -165,18 +176,20 @@ class Tree:
     # ---------------------------------------------------------------- changing
 
     def put(self, key: bytes, value: Any) -> Any:
-        """Set the value of a key; return the former one, or ABSENT."""
+        """Set the value of a key; return the former one, or ABSENT. An equal number stays as it is."""
         path, name, leaf = self._path_to(key)
-        at = bisect_left(leaf.keys, key)
+        at = _left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
             self._insert(path, name, at, key, value)
             return ABSENT
+        if isinstance(value, float) and leaf.values[at] == value:
+            return leaf.values[at]
         return self._replace(path, name, at, value)
 
     def add(self, key: bytes) -> bool:
         """Add a member to a tree without values; tell whether it is new."""
         path, name, leaf = self._path_to(key)
-        at = bisect_left(leaf.keys, key)
+        at = _left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
         self._insert(path, name, at, key, ABSENT)
@@ -185,7 +198,7 @@ class Tree:
     def pop(self, key: bytes) -> Any:
         """Take a key away; return its value, or ABSENT when there is no such key."""
         path, name, leaf = self._path_to(key)
-        at = bisect_left(leaf.keys, key)
+        at = _left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
             return ABSENT
         value = leaf.values[at] if leaf.values else None
@@ -225,9 +238,9 @@ class Tree:
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):
-            place = bisect_right(node.firsts, key) - 1
+            place = _right(node.firsts, key) - 1
             path.append((name, place))
-            name = self._name(node.numbers[place])
+            name = self._child(node, place)
             node = self._page(name)
         return path, name, node
 
@@ -240,7 +253,7 @@ class Tree:
                 position -= node.counts[place]
                 place += 1
             path.append((name, place))
-            name = self._name(node.numbers[place])
+            name = self._child(node, place)
             node = self._page(name)
         return path, name, node, position
 
@@ -274,8 +287,12 @@ class Tree:
         """Take some items out of a leaf, and the nodes that are empty then."""
         leaf = self._own(name)
         assert isinstance(leaf, Leaf)
-        size = weight_of_items(leaf.keys[at : at + count], leaf.values[at : at + count])
-        del leaf.keys[at : at + count], leaf.values[at : at + count]
+        if count == 1:
+            size = ITEM_BYTES + (len(leaf.keys.pop(at)) if leaf.keys else 0)
+            size += weight(leaf.values.pop(at)) if leaf.values else 0
+        else:
+            size = weight_of_items(leaf.keys[at : at + count], leaf.values[at : at + count])
+            del leaf.keys[at : at + count], leaf.values[at : at + count]
         self._grow(name, leaf, -size)
         for parent, place in path:
             self._own_branch(parent).counts[place] -= count
@@ -290,6 +307,7 @@ class Tree:
             branch = self._own_branch(name)
             first = branch.firsts[place] if branch.firsts else b""
             del branch.numbers[place], branch.counts[place], branch.firsts[place : place + 1]
+            branch.names = branch.names[:place] + branch.names[place + 1 :]
             self._grow(name, branch, -ITEM_BYTES - len(first))
             if place == 0 and branch.firsts:
                 self._grow(name, branch, -len(branch.firsts[0]))
@@ -330,6 +348,7 @@ class Tree:
             branch = self._own_branch(name)
             at = place + 1
             branch.numbers.insert(at, self._add(right))
+            branch.names = [*branch.names[:at], b"", *branch.names[at:]] if branch.names else []
             branch.counts[place:at] = [left.count, right.count]
             if first is not None:
                 branch.firsts.insert(at, first)
@@ -341,6 +360,16 @@ class Tree:
 
     def _name(self, number: int) -> bytes:
         return page_name(self._space.generation, self._collection.birth, number)
+
+    def _child(self, branch: Branch, place: int) -> bytes:
+        """Return the name of a child. It is kept, because a new one must be hashed and compared."""
+        generation, birth = self._space.generation, self._collection.birth
+        if not branch.names or branch.generation != generation or branch.birth != birth:
+            branch.names, branch.generation, branch.birth = [b""] * len(branch.numbers), generation, birth
+        name = branch.names[place]
+        if not name:
+            name = branch.names[place] = self._name(branch.numbers[place])
+        return name
 
     def _page(self, name: bytes) -> Node:
         self._space.looked += 1

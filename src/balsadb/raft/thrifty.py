@@ -77,7 +77,7 @@ def _spare(core: Core, leader: Leader, peers: Sequence[Progress]) -> None:
     if leader.transfer_to != NO_NODE:
         return
     for peer in leader.peers:
-        idle = core.now - peer.needed > NEEDED_TICKS
+        idle = core.now - peer.needed > NEEDED_TICKS and not peer.waits
         peer.spared = peer in peers and peer.pace is Pace.REPLICATE and idle
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.observed import Publication
 from balsadb.raft.messages import Message
@@ -20,6 +22,7 @@ class Effects:
         "checkpoints",
         "fetches",
         "finished",
+        "logged",
         "messages",
         "missed",
         "prefetch",
@@ -49,6 +52,8 @@ class Effects:
         """True when this node passes over messages: its subscribers must learn that, before `published`."""
         self.published: list[Publication] = []
         """Deliver these to their subscribers, before the answers."""
+        self.logged: Sequence[tuple[int, bytes]] = ()
+        """Write these lines of scripts, each with its level, into the event log."""
         self.touched: list[Touched] = []
         """Tell clients that track keys about these, once they have what they asked for."""
         self.prefetch: Prefetch | None = None

@@ -108,8 +108,9 @@ class Executor:
                 break
             handed.popleft()
             if entry.kind is _COMMANDS:
-                self._apply_commands(entry, now_ms)
-                self.spent_bytes += machine.spent + _STEP_BYTES * machine.take_steps()
+                is_own = self._apply_commands(entry, now_ms)
+                self.spent_bytes += machine.spent
+                self._note_scripts(effects, is_own)
             elif entry.kind is EntryKind.MEMBERSHIP:
                 self._apply_membership(entry)
             else:
@@ -124,7 +125,17 @@ class Executor:
                 store.catch_up(False)
         self._node.applied(machine.applied_index)
 
-    def _apply_commands(self, entry: Entry, now_ms: int) -> None:
+    def _note_scripts(self, effects: Effects, is_own: bool) -> None:
+        """Count the steps of the scripts that have just run. Only the node of their client logs for them."""
+        steps = self._machine.take_steps()
+        if steps:
+            self.spent_bytes += _STEP_BYTES * steps
+            lines = self._machine.take_lines()
+            if lines and is_own:
+                effects.logged = [*effects.logged, *lines]
+
+    def _apply_commands(self, entry: Entry, now_ms: int) -> bool:
+        """Apply an entry, and answer its clients; tell whether these are clients of this node."""
         payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
@@ -139,7 +150,7 @@ class Executor:
                 note_reads(self._observed.reads, own)
             self._observed.reads = []
         if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:
-            return
+            return False
         if own is None:  # this process has not made it, whatever number it has
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # Only the origin answers, and only from its own apply; nothing is keyed by index.
@@ -150,6 +161,7 @@ class Executor:
                 self.blocked.answer(request, replies, now_ms)
             else:
                 self._requests.finish(request, replies)
+        return True
 
     def _apply_membership(self, entry: Entry) -> None:
         payload = payload_of(entry)
@@ -197,7 +209,7 @@ class Executor:
             if request.replies is None:
                 self._run(request, now_ms)
                 if request.scripts:
-                    self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
+                    self._note_scripts(effects, True)
                 if due and (request.costly or self.spent_bytes >= self._apply_bytes_max):
                     effects.again = True  # others get their turn between two of these
                     return

@@ -19,6 +19,7 @@ from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.replication import check_proposal
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
+from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.changes import Changes
 from balsadb.replica.checkpoints import Checkpoints
@@ -102,6 +103,7 @@ class Replica:
         self.durability = Durability(node)
         self._checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
+        self._applying = ApplyBatching()
         self._levels = FeatureLevels(node.id, machine, self._proposals, self.membership)
         self._own_entries = OwnEntries(
             node,
@@ -182,6 +184,7 @@ class Replica:
             or executor.due
             or self.requests.ripe
             or self._checkpoints.wanted
+            or self._waiters.unserved
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
             or self._reads.waiting
@@ -414,6 +417,7 @@ class Replica:
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
         node.tick(wall_ms, now_ms)
+        self._applying.waits = False
         if node.removed and not self.removed:
             self._fall_silent()
         flying, waiting = self._proposals.tick(now_ms)
@@ -491,11 +495,13 @@ class Replica:
         node.tell_time(wall_ms, now_ms)
         executor.spent_bytes = 0
         effects = Effects(requests.finished)
+        acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
         for _ in range(READY_ROUNDS_MAX):
             self._pass_requests(disk_idle)
             before = machine.applied_index
             if executor.handed:
-                executor.apply(effects, now_ms)
+                if not self._applying.waits:
+                    executor.apply(effects, now_ms)
             elif self._checkpoints.wanted:
                 executor.freeze(effects)
             if machine.applied_index > before:  # reads may have been confirmed while entries had to wait
@@ -517,6 +523,7 @@ class Replica:
                 if effects.messages or effects.write is not None:
                     # Others and the disk get their work first: to apply entries may take a millisecond.
                     effects.again = True
+                    self._applying.handed(effects.write is not None and self._is_spare)
                     executor.due.extend(reads.runnable(machine.applied_index))
                     break
                 executor.apply(effects, now_ms)
@@ -525,13 +532,24 @@ class Replica:
                 executor.answer_reads(effects, now_ms)
         else:
             effects.again = True
+        if acknowledges:
+            self._applying.waits, effects.again = False, True
+        elif machine.applied_index > applied_index:
+            self._applying.applied(executor.spent_bytes)
         self._complete(effects)
         return effects
+
+    @property
+    def _is_spare(self) -> bool:
+        """Tell whether this is a follower none of whose clients waits for an entry to be applied."""
+        return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
 
     def _pass_requests(self, disk_idle: bool) -> None:
         """Give Raft what clients want, and answer those whose wait is over."""
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
         self._move_backlogs()
+        if self._waiters.unserved:
+            self._executor.blocked.wake_unserved()
         if not self._changes.idle:
             for request, reply in self._changes.go_on(now_ms, self.configuration):
                 requests.finish(request, [reply])
@@ -551,6 +569,8 @@ class Replica:
             effects.write = ready.write
             self._disk.began(self.now_ms)
             self._checkpoints.logged(ready.write)
+            if len(self._waiters):
+                self._executor.blocked.anticipate(ready.write.entries)
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
@@ -578,7 +598,7 @@ class Replica:
             effects.published, self._observed.messages = self._observed.messages, []
         waits = self._proposals.wait, self._reads.wait
         effects.soon = Wait.BRIEFLY in waits or self._proposals.batching.nodes.waiting
-        effects.again |= Wait.LOOK in waits
+        effects.again |= Wait.LOOK in waits or bool(self._waiters.unserved)
 
     def awaits(self, prefetch: Prefetch) -> bool:
         """Tell whether the records of these keys are still of use."""

@@ -24,16 +24,24 @@ from balsadb.kv.scores import format_score
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 """Line ends become blanks, as in Redis: no text may end its line early and forge another reply."""
+_KEPT: Final = 1_024
+"""Numbers below are written once: to format one takes longer than the rest of a reply."""
+_HEADS: Final = [b"$%d\r\n" % size for size in range(_KEPT)]
+_INTEGERS: Final = [b":%d\r\n" % number for number in range(_KEPT)]
+
+
+def _head(size: int) -> bytes:
+    return _HEADS[size] if size < _KEPT else b"$%d\r\n" % size
 
 
 def encode_reply(reply: Reply, resp3: bool) -> bytes:
     """Encode one reply for a connection that speaks RESP3, or else RESP2."""
     if type(reply) is bytes:
-        return b"$%d\r\n%b\r\n" % (len(reply), reply)
+        return b"".join([_head(len(reply)), reply, b"\r\n"])
     if reply is _OK:
         return b"+OK\r\n"
     if type(reply) is int:
-        return b":%d\r\n" % reply
+        return _INTEGERS[reply] if 0 <= reply < _KEPT else b":%d\r\n" % reply
     if reply is None:
         return b"_\r\n" if resp3 else b"$-1\r\n"
     parts: list[bytes] = []
@@ -50,7 +58,9 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
             parts.append(b"*%d\r\n" % len(reply))
             for item in reply:
                 if type(item) is bytes:  # what most lists are made of
-                    parts.append(b"$%d\r\n%b\r\n" % (len(item), item))
+                    parts.append(_head(len(item)))
+                    parts.append(item)
+                    parts.append(b"\r\n")
                 else:
                     _encode(item, resp3, parts)
         case None:

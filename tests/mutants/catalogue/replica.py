@@ -80,12 +80,12 @@ REPLICA = (
         (
             "replica.executor:Executor._apply_commands",
             "if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:\n"
-            "        return\n"
+            "        return False\n"
             "    if own is None:",
             "window = self._proposals._window\n"
             "    due = sum(request.answers for request in window[0].requests) if window else 0\n"
             "    if not outcome.ran or not window or due != len(outcome.replies):\n"
-            "        return\n"
+            "        return False\n"
             "    outcome.sequence = window[0].batch.sequence\n"
             "    if False:",
         ),

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.command import Command, Handler, Kind
-from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.kv.commands.numbers import fits, integer
 from balsadb.kv.commands.options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.refusals import NOT_AN_INTEGER, invalid_expire_time
@@ -18,6 +18,7 @@ _NO_DEADLINE: Final = -1
 _SHOWN_MAX: Final = 128
 _CLASH: Final = Refusal(b"ERR NX and XX, GT or LT options at the same time are not compatible")
 _CLASH_GT_LT: Final = Refusal(b"ERR GT and LT options at the same time are not compatible")
+_ALWAYS: Final[set[bytes]] = set()
 _PRINTABLE: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
@@ -60,17 +61,17 @@ def persist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
-    conditions = _conditions(argv[3:])
+    conditions = _ALWAYS if len(argv) == 3 else _conditions(argv[3:])
     if isinstance(conditions, Refusal):
         return conditions
     time = integer(argv[2])
     if time is None:
         return NOT_AN_INTEGER
     deadline = time * unit_ms
-    if not INTEGER_MIN <= deadline <= INTEGER_MAX:
+    if not fits(deadline):
         return invalid_expire_time(command)
     deadline += space.log_time_ms if relative else space.ahead_ms
-    if deadline > INTEGER_MAX:
+    if deadline > 0 and not fits(deadline):
         return invalid_expire_time(command)
     key = argv[1]
     record = space.get(key)
@@ -83,8 +84,6 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
 
 def _conditions(words: list[bytes]) -> set[bytes] | Refusal:
     chosen: set[bytes] = set()
-    if not words:
-        return chosen
     for word in words:
         option = word[:3].upper()
         if option not in (b"NX", b"XX", b"GT", b"LT"):

@@ -13,6 +13,13 @@ _SHORT_BYTES_MAX: Final = 18
 command of a session has two numbers."""
 _ZERO: Final = 0x30
 _NINE: Final = 0x39
+_SMALL: Final = 2**61
+"""Compiled code compares with this without making an object."""
+
+
+def fits(number: int) -> bool:
+    """Tell whether a number has 64 bits."""
+    return -_SMALL <= number <= _SMALL or INTEGER_MIN <= number <= INTEGER_MAX
 
 
 def integer(text: bytes) -> int | None:

@@ -50,6 +50,8 @@ _TOO_MANY: Final = Refusal(b"ERR Number of keys can't be greater than number of 
 NOT_BUSY: Final = Refusal(b"NOTBUSY No scripts in execution right now.")
 _NO_DEBUGGER: Final = Refusal(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
 _FORMS: Final = Forms(Status, Refusal, NullArray, Mapping, Distinct, Pairs, Text)
+_NOTICE: Final = 2
+"""Lines of a lower level are dropped, as by a Redis with its default `loglevel`."""
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _NOT_IN_SCRIPT: Final = NOT_IN_SCRIPT
 
@@ -93,6 +95,10 @@ class _Commands(Host):
 
     def may(self, words: list[bytes]) -> bool | None:
         return self._space.users.may(self._space.asker, words)
+
+    def log(self, level: int, text: bytes) -> None:
+        if level >= _NOTICE:
+            self._space.scripts.log(level, text)
 
 
 _TRANSACTION_STEPS: Final = 4 * STEPS_MAX

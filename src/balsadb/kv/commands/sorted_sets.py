@@ -23,7 +23,7 @@ from balsadb.kv.pages import SORTED_SET, Collection
 from balsadb.kv.ranking import TREES, Ranking
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import NullArray, Pairs, Refusal, Reply
-from balsadb.kv.scores import format_score
+from balsadb.kv.scores import format_score, parse_score
 
 _zset = Family("sorted-set")
 
@@ -70,6 +70,8 @@ def reply_scored(found: list[tuple[bytes, float]], with_scores: bool) -> Reply:
 )
 def zadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set the scores of members, and return how many members are new."""
+    if len(argv) == 4 and (score := parse_score(argv[2])) is not None:
+        return _set_scores(space, argv, [(score, argv[3])])
     options: set[bytes] = set()
     at = 2
     while at < len(argv) and argv[at].upper() in _OPTIONS:
@@ -89,10 +91,7 @@ def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, byt
     ranking, _ = own(space, argv[1])
     added = 0
     for score, member in pairs:
-        old = ranking.score(member)
-        if old is None or old != score:
-            ranking.put(member, score)
-            added += old is None
+        added += ranking.put(member, score) is None
     return added
 
 

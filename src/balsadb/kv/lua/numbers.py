@@ -124,8 +124,12 @@ def shortest(number: float) -> bytes:
     if not number:
         return b"-0" if math.copysign(1.0, number) < 0 else b"0"
     text = repr(number)
-    if "e" not in text and len(text) - text.find(".") <= _PLAIN_EXPONENTS:
-        return text.removesuffix(".0").encode()
+    if "e" not in text:
+        point = text.find(".")
+        if len(text) - point <= _PLAIN_EXPONENTS or 1.0 <= number < 1e4:
+            return text.removesuffix(".0").encode()
+        if number >= 1e4:  # as the time in seconds is, with its fraction
+            return f"{text[0]}.{text[1:point]}{text[point + 1 :]}e+{point - 1}".encode()
     text, _, power = text.removeprefix("-").partition("e")
     whole, _, part = text.partition(".")
     digits = (whole + part).rstrip("0")

@@ -37,12 +37,9 @@ class Script(Program):
         return execute(run, chunk.main(), self.sha)
 
 
-def _padded(words: list[bytes], size: int) -> list[bytes | None]:
+def _padded(words: list[Any], size: int) -> list[bytes | None]:
     """Return the client's words for a script that takes single ones. Behind the last there is nil."""
-    padded: list[bytes | None] = [*words]
-    while len(padded) < size:
-        padded.append(None)
-    return padded
+    return words if len(words) >= size else words + [None] * (size - len(words))
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:

@@ -9,4 +9,5 @@ The rest of the replica asks one question, "now, or wait until when?", and gets 
 * `writes.py`: may the waiting writes of this node become a batch? It asks
   `clients.py` about the clients that were answered last, and `nodes.py` about the batches of other nodes.
 * `reads.py`: may the waiting reads ask for a read index?
+* `applying.py`: may a follower apply what is committed, or does it acknowledge its write first?
 """

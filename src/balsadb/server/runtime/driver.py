@@ -26,6 +26,7 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
+from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.prefetch import is_short, read_rest, read_some
@@ -292,6 +293,8 @@ class Driver:
             self.on_finished(effects.finished)
         if effects.touched:
             self.on_touched(effects.touched)
+        for level, text in effects.logged:
+            event_log.say("script", "warning" if level > 2 else "info", text=text.decode(errors="replace"))
         if effects.again:
             self.wake()
         elif effects.soon and not self._called:

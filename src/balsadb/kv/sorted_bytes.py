@@ -1,0 +1,77 @@
+"""A sorted set of byte strings in short lists, so that a change moves a few hundred and not all."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from typing import Final
+
+CHUNK_MAX: Final = 256
+"""A list of more items is split."""
+_bisect: Final = bisect_left  # an imported name is looked up each time, compiled or not
+
+
+class SortedBytes:
+    """Each item once, in the order of their bytes."""
+
+    def __init__(self) -> None:
+        self._chunks: list[list[bytes]] = []
+        """None is empty."""
+        self._bounds: list[bytes] = []
+        """For each one but the last: its items are not behind this, and those of the next one are."""
+        self.count = 0
+
+    @property
+    def first(self) -> bytes:
+        """The smallest item, of at least one."""
+        return self._chunks[0][0]
+
+    def add(self, item: bytes) -> bool:
+        """Add an item; tell whether it is new."""
+        if not self._chunks:
+            self._chunks.append([])
+        place: int = _bisect(self._bounds, item)
+        chunk = self._chunks[place]
+        at: int = _bisect(chunk, item)
+        if at < len(chunk) and chunk[at] == item:
+            return False
+        chunk.insert(at, item)
+        self.count += 1
+        if len(chunk) > CHUNK_MAX:
+            half = len(chunk) // 2
+            self._chunks[place : place + 1] = [chunk[:half], chunk[half:]]
+            self._bounds.insert(place, chunk[half - 1])
+        return True
+
+    def discard(self, item: bytes) -> None:
+        """Take an item away, present or not."""
+        if not self._chunks:
+            return
+        place: int = _bisect(self._bounds, item)
+        chunk = self._chunks[place]
+        at: int = _bisect(chunk, item)
+        if at == len(chunk) or chunk[at] != item:
+            return
+        chunk.pop(at)
+        self.count -= 1
+        if not chunk:
+            self._chunks.pop(place)
+            if self._bounds:
+                self._bounds.pop(min(place, len(self._bounds) - 1))
+
+    def before(self, end: bytes, limit: int) -> list[bytes]:
+        """Return the smallest `limit` of the items that sort before `end`."""
+        found: list[bytes] = []
+        for chunk in self._chunks:
+            if len(found) >= limit or chunk[0] >= end:
+                break
+            found += chunk[: _bisect(chunk, end)]
+        return found[:limit]
+
+    def cut(self, keep: int) -> bytes:
+        """Keep so many items, fewer than there are; return the smallest of the others."""
+        items = [item for chunk in self._chunks for item in chunk]
+        step = CHUNK_MAX // 2
+        self._chunks = [items[start : min(start + step, keep)] for start in range(0, keep, step)]
+        self._bounds = [chunk[-1] for chunk in self._chunks[:-1]]
+        self.count = keep
+        return items[keep]
