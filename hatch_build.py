@@ -50,6 +50,7 @@ HOT = (
     "client/session.py",
     "client/verdicts.py",
     "client/encoding.py",
+    "doubles.py",
     "messagepack.py",
     "pieces.py",
     "wire/frame.py",

@@ -43,6 +43,8 @@ EVERYBODY_HEARS = 20
 CONNECTS_AT_ONCE = 100
 CLIENTS_PER_ADDRESS = 4_000
 ANSWER_SECONDS = 30.0
+PAUSE_SECONDS = 0.005
+"""Before a push, until the consumer waits; and before a SET, which would otherwise find all nodes awake."""
 
 
 class Listener(asyncio.Protocol):
@@ -186,11 +188,13 @@ async def pass_on(ours: Ours, seconds: float) -> tuple[list[list[str]], float]:
         producer, consumer = await Connection.open(address), await Connection.open(other)
         sets, pops = [], []
         end = time.monotonic() + seconds
-        while (began := time.monotonic()) < end:
-            await producer.call("SET", "key", "value")
+        while time.monotonic() < end:
+            await asyncio.sleep(PAUSE_SECONDS)
+            began = time.monotonic()
+            await asyncio.ensure_future(producer.call("SET", "key", "value"))
             sets.append(time.monotonic() - began)
             popped = asyncio.ensure_future(consumer.call("BLPOP", "queue", "0"))
-            await asyncio.sleep(0.002)
+            await asyncio.sleep(PAUSE_SECONDS)
             began = time.monotonic()
             pushed = asyncio.ensure_future(producer.call("RPUSH", "queue", "element"))
             await popped
@@ -202,7 +206,7 @@ async def pass_on(ours: Ours, seconds: float) -> tuple[list[list[str]], float]:
         worst = max(worst, ratio)
         ways = ["leader" if one == leader else "follower" for one in (address, other)]
         rows.append(
-            [" to ".join(ways), f"{median(sets) * 1e3:.2f}", f"{median(pops) * 1e3:.2f}", f"{ratio:.1f}"]
+            [" to ".join(ways), f"{median(sets) * 1e3:.2f}", f"{median(pops) * 1e3:.2f}", f"{ratio:.2f}"]
         )
     return rows, worst
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
-from balsadb.kv.batch import ASKED, ASKED_WORDS, ONCE, decode_batch
-from balsadb.kv.batch_content import SelectedBatch
+from balsadb.kv.batch import ASKED, ASKED_WORDS
 from balsadb.kv.command import Command, Kind
 from balsadb.kv.command_record import ONCE_WORDS
-from balsadb.kv.databases import DATABASES
-from balsadb.kv.features import TYPES
 from balsadb.kv.pages import LIST, SORTED_SET, STREAM
 from balsadb.kv.table import lookup
 
@@ -18,9 +15,6 @@ ANY_KIND: Final = -1
 """Of what clients wait for that follow changes."""
 _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
 """What commands of a group find something in."""
-_PUSHES: Final = {b"LPUSH": LIST, b"RPUSH": LIST, b"ZADD": SORTED_SET}
-_SELECTED: Final = bytes([TYPES])
-"""Begins a batch that may have them."""
 
 
 class Awaited:
@@ -53,26 +47,3 @@ def awaited_by(argv: Sequence[bytes], database: int) -> Awaited:
     awaited = awaited_by(argv[ONCE_WORDS:], database)
     awaited.once = True
     return awaited
-
-
-class Push(NamedTuple):
-    """A key that is about to get an element."""
-
-    database: int
-    key: bytes
-    kind: int
-
-
-def pushes_of(payload: bytes) -> list[Push]:
-    """Return where the commands of a payload are likely to add elements, without running them."""
-    batch = decode_batch(payload) if payload[:1] == _SELECTED else None
-    if not isinstance(batch, SelectedBatch):
-        return []
-    found = []
-    for position, argv in enumerate(batch.commands):
-        words = argv[ONCE_WORDS:] if argv and argv[0].upper() == ONCE else argv
-        kind = _PUSHES.get(words[0].upper(), 0) if len(words) > 1 else 0
-        if kind:
-            chosen = [one.database for one in batch.askers if 0 <= position - one.start < one.count]
-            found.append(Push(min(max([0, *chosen]), DATABASES - 1), words[1], kind))
-    return found

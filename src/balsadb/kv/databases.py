@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
+from balsadb.compiled import mypyc_attr
 from balsadb.kv.names import Range, names_of
 
 DATABASES: Final = 16
@@ -24,6 +25,7 @@ def _with(row: list[int], database: int, value: int) -> list[int]:
     return changed
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)  # each script makes one
 class Databases:
     """Part of the replicated state. A row is replaced and never changed, so a transaction shares them."""
 

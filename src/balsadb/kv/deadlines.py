@@ -33,7 +33,6 @@ DEADLINE_MAX: Final = 2**63 - 1
 """No deadline is later."""
 
 _DEADLINE: Final = struct.Struct(">Q")
-_pack: Final = _DEADLINE.pack
 DEADLINE_BYTES: Final = _DEADLINE.size
 _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
 """Behind every hint."""
@@ -41,8 +40,7 @@ _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
 
 def make_hint(deadline_ms: int, name: bytes) -> bytes:
     """Return the hint of a record."""
-    deadline: bytes = _pack(deadline_ms)
-    return deadline + unquoted(name)
+    return deadline_ms.to_bytes(DEADLINE_BYTES, "big") + unquoted(name)
 
 
 def split_hint(hint: bytes) -> tuple[int, list[bytes]]:

@@ -16,7 +16,6 @@ from balsadb.kv.lua.functions import split_library
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
 
-"""How scripts and functions reply."""
 _FUNCTION_BYTES: Final = 32
 """What a function takes besides its name and description."""
 LIBRARIES_FULL: Final = Refusal(

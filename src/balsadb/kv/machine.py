@@ -401,13 +401,6 @@ class StateMachine:
         self._space.select(0)
         return names
 
-    def name_of(self, database: int, key: bytes) -> bytes:
-        """Return the name of a key's record."""
-        self._space.select(database)
-        name = self._space.name(key)
-        self._space.select(0)
-        return name
-
     def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
         """Tell whether a record was changed behind a command of the log."""
         record = None if is_followed(name) else self.store.get(name)

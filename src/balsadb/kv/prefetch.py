@@ -16,7 +16,7 @@ from balsadb.kv.command import Command, Kind
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import Collection, Value
+from balsadb.kv.pages import Collection
 from balsadb.kv.paths import missing_pages
 from balsadb.kv.refusals import Refused
 from balsadb.kv.store import OverlayStore, Record
@@ -117,17 +117,9 @@ class _Resident(OverlayStore):
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None; raises _Missing when that is not known."""
-        self._check(key)
-        return super().get(key)
-
-    def value(self, key: bytes) -> Value | None:
-        """Return the value of a key, or None, in the same way."""
-        self._check(key)
-        return super().value(key)
-
-    def _check(self, key: bytes) -> None:
         if key not in self._changes and not self._store.is_resident(key):
             raise _Missing(key)
+        return super().get(key)
 
 
 def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:

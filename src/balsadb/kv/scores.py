@@ -11,6 +11,8 @@ import re
 import struct
 from typing import Final
 
+from balsadb.doubles import format_whole, parse_plain, shortest
+
 _DOUBLE: Final = struct.Struct(">d")
 _pack: Final = _DOUBLE.pack
 SCORE_BYTES: Final = _DOUBLE.size
@@ -20,27 +22,18 @@ _OTHER_SIGN: Final[tuple[bytes, ...]] = tuple([bytes([byte ^ _SIGN]) for byte in
 _INVERTED: Final = bytes(range(255, -1, -1))
 """For `bytes.translate`. A number of so many bits would be slow where this is compiled."""
 
-_NUMBER: Final = re.compile(rb"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?|[+-]?(inf|infinity)", re.IGNORECASE)
-_HEX: Final = re.compile(rb"[+-]?0x([0-9a-f]+\.?[0-9a-f]*|\.[0-9a-f]+)(p[+-]?\d+)?", re.IGNORECASE)
-_EXACT_DIGITS: Final = 15
-_ZERO: Final = 0x30
+_NUMBER: Final = re.compile(rb"[+-]?(\d++\.?\d*+|\.\d++)([eE][+-]?\d++)?|[+-]?(inf|infinity)", re.IGNORECASE)
+_HEX: Final = re.compile(rb"[+-]?0x([0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(p[+-]?\d++)?", re.IGNORECASE)
 _TEXT_BYTES_MAX: Final = 4_096
-_WHOLE_MAX: Final = 2.0**62
-"""Whole numbers up to here are written as such."""
 
 
 def parse_score(text: bytes) -> float | None:
     """Return the number that a text stands for as C's `strtod` reads it whole, or None; NaN is none."""
     if len(text) > _TEXT_BYTES_MAX:
         return None
-    if 0 < len(text) <= _EXACT_DIGITS:
-        whole = 0
-        for digit in text:  # once compiled, this is five times as fast as `float`
-            if not _ZERO <= digit <= _ZERO + 9:
-                break
-            whole = 10 * whole + digit - _ZERO
-        else:
-            return float(whole)
+    plain = parse_plain(text)
+    if plain >= 0:
+        return plain
     if _NUMBER.fullmatch(text):
         return float(text)
     if _HEX.fullmatch(text):
@@ -53,34 +46,7 @@ def parse_score(text: bytes) -> float | None:
 
 def format_score(score: float) -> bytes:
     """Return the shortest text that reads back as the same number, in the form that Redis gives it."""
-    if math.isinf(score):
-        return b"inf" if score > 0 else b"-inf"
-    if score == 0:
-        return b"-0" if math.copysign(1, score) < 0 else b"0"
-    if abs(score) <= _WHOLE_MAX and score == int(score):
-        return b"%d" % int(score)
-    mantissa, _, power = repr(abs(score)).partition("e")
-    whole, _, part = mantissa.partition(".")
-    part = "" if part == "0" else part
-    digits = (whole + part).lstrip("0")
-    exponent = int(power or 0) - len(part)
-    stripped = digits.rstrip("0")
-    exponent += len(digits) - len(stripped)
-    sign = "-" if score < 0 else ""
-    return (sign + _write(stripped, exponent)).encode("ascii")
-
-
-def _write(digits: str, exponent: int) -> str:
-    """Write digits x 10^exponent."""
-    count = len(digits)
-    scientific = exponent + count - 1
-    if exponent >= 0 and abs(scientific) < count + 7:
-        return digits + "0" * exponent
-    if exponent < 0 and (exponent > -7 or abs(scientific) < 4):
-        point = count + exponent
-        return f"0.{'0' * -point}{digits}" if point <= 0 else f"{digits[:point]}.{digits[point:]}"
-    fraction = f".{digits[1:]}" if count > 1 else ""
-    return f"{digits[0]}{fraction}e{'-' if scientific < 0 else '+'}{abs(scientific)}"
+    return (format_whole(score) if score else None) or shortest(score)
 
 
 def score_prefix(score: float) -> bytes:

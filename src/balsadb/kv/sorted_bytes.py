@@ -26,10 +26,11 @@ class SortedBytes:
         return self._chunks[0][0]
 
     def add(self, item: bytes) -> bool:
-        """Add an item; tell whether it is new."""
+        """Add an item, which is likely to be among the greatest; tell whether it is new."""
         if not self._chunks:
             self._chunks.append([])
-        place: int = _bisect(self._bounds, item)
+        bounds = self._bounds
+        place: int = len(bounds) if not bounds or item > bounds[-1] else _bisect(bounds, item)
         chunk = self._chunks[place]
         at: int = _bisect(chunk, item)
         if at < len(chunk) and chunk[at] == item:

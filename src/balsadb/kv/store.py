@@ -88,30 +88,39 @@ class OverlayStore(Records):
         """True when the transaction took all keys away; the changes are those after that."""
         self._grown = 0
         """Keys that the transaction added, less those it removed."""
+        self._last_key: bytes | None = None
+        self._last: Record | None = None
+        """The newest key with its record: commands look at theirs again and again."""
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None."""
-        if key in self._changes:
-            return self._changes[key]
-        return None if self._cleared else self._base.get(key)
+        if key is not self._last_key:
+            if key in self._changes:
+                self._last = self._changes[key]
+            else:
+                self._last = None if self._cleared else self._base.get(key)
+            self._last_key = key
+        return self._last
 
     def value(self, key: bytes) -> Value | None:
         """Return the value of a key, or None."""
-        if key in self._changes:
-            record = self._changes[key]
-            return None if record is None else record[0]
-        return None if self._cleared else self._base.value(key)
+        record = self.get(key)
+        return None if record is None else record[0]
 
     def put(self, key: bytes, record: Record) -> None:
         """Set the record of a key."""
         if self.value(key) is None:
             self._grown += 1
-        self._changes[key] = record
+        self._change(key, record)
+
+    def _change(self, key: bytes, record: Record | None) -> None:
+        self._changes[key] = self._last = record
+        self._last_key = key
 
     def remove(self, key: bytes) -> None:
         """Take a key away that is present."""
         self._grown -= 1
-        self._changes[key] = None
+        self._change(key, None)
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return the page of a record that is there, to be changed in place."""
@@ -121,8 +130,10 @@ class OverlayStore(Records):
             raise InvariantError(f"no page {name!r} to be changed")
         if name not in self._changes:
             page = page.copy()
-        self._changes[name] = (
-            (page, index, position, record[3]) if len(record) == 4 else (page, index, position)
+        elif record[1] == index and record[2] == position:
+            return page
+        self._change(
+            name, (page, index, position, record[3]) if len(record) == 4 else (page, index, position)
         )
         return page
 
@@ -152,7 +163,7 @@ class OverlayStore(Records):
     def clear(self) -> None:
         """Take all keys away."""
         self._changes, self._hints, self._cleared, self._grown = {}, {}, True, 0
-        self._dropped = []
+        self._dropped, self._last_key = [], None
 
     def __len__(self) -> int:
         """Return the number of keys."""

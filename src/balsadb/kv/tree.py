@@ -16,6 +16,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from balsadb.compiled import mypyc_attr
 from balsadb.errors import InvariantError
 from balsadb.kv.names import page_name
 from balsadb.kv.pages import (
@@ -59,6 +60,7 @@ _Path = list[tuple[bytes, int]]
 """From the root on: the name of each branch, and which child comes next."""
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)  # each command makes one
 class Tree:
     """One tree of a collection. Before a change the collection must have come from `Keyspace.own`."""
 

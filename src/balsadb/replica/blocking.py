@@ -6,15 +6,13 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from balsadb.kv.awaited import awaited_by, pushes_of
+from balsadb.kv.awaited import awaited_by
 from balsadb.kv.commands.sessions import last_attempt
 from balsadb.kv.history import Change
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.observed import UNOWNED
 from balsadb.kv.refusals import WRONG_TYPE
 from balsadb.kv.reply import Blocked, Refusal, Reply
-from balsadb.raft.entry import payload_of
-from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request, RequestKind
@@ -22,11 +20,6 @@ from balsadb.replica.waiters import FOR_EVER, Waiter, Waiters
 
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
-
-ANTICIPATED_MAX: Final = 4
-ANTICIPATED_BYTES_MAX: Final = 4_096
-"""Only so many entries of a write, of this size at most, are searched for pushes: each is decoded twice then,
-and under load a pop shares its batch with others anyway."""
 
 
 class BlockedCommands:
@@ -99,32 +92,12 @@ class BlockedCommands:
         for name in names:
             if name not in self._waiters.by_name:
                 continue
-            self._run_again(self._waiters.wake(name, *self._machine.offer(name)))
-
-    def anticipate(self, entries: Sequence[Entry]) -> None:
-        """Propose the pops for elements that new entries push, without waiting for their commit.
-
-        A pop stands behind its push in the log, and so is committed half a round trip later instead of two.
-        If the push is lost or refused, the pop finds nothing and waits again.
-        """
-        for entry in entries[:ANTICIPATED_MAX]:
-            if entry.kind is EntryKind.COMMANDS and len(entry.encoded) <= ANTICIPATED_BYTES_MAX:
-                for pushed in pushes_of(payload_of(entry)):
-                    name = self._machine.name_of(pushed.database, pushed.key)
-                    self._run_again(self._waiters.wake(name, pushed.kind, 1, early=True))
-
-    def wake_unserved(self) -> None:
-        """Run the commands again that have stayed back for an early one, if it has left something."""
-        names, self._waiters.unserved = self._waiters.unserved, []
-        self.wake(names)
-
-    def _run_again(self, requests: list[Request]) -> None:
-        for request in requests:
-            request.deadline_ms = FOR_EVER
-            if request.kind is _WRITE:
-                self._proposals.add(request)
-            else:
-                self._due.append(request)
+            for request in self._waiters.wake(name, *self._machine.offer(name)):
+                request.deadline_ms = FOR_EVER
+                if request.kind is _WRITE:
+                    self._proposals.add(request)
+                else:
+                    self._due.append(request)
 
     def wake_following(self, changes: Sequence[Change]) -> None:
         """Run the commands again that follow the changes of these keys, by their prefix."""

@@ -184,7 +184,6 @@ class Replica:
             or executor.due
             or self.requests.ripe
             or self._checkpoints.wanted
-            or self._waiters.unserved
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
             or self._reads.waiting
@@ -548,8 +547,6 @@ class Replica:
         """Give Raft what clients want, and answer those whose wait is over."""
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
         self._move_backlogs()
-        if self._waiters.unserved:
-            self._executor.blocked.wake_unserved()
         if not self._changes.idle:
             for request, reply in self._changes.go_on(now_ms, self.configuration):
                 requests.finish(request, [reply])
@@ -569,8 +566,6 @@ class Replica:
             effects.write = ready.write
             self._disk.began(self.now_ms)
             self._checkpoints.logged(ready.write)
-            if len(self._waiters):
-                self._executor.blocked.anticipate(ready.write.entries)
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
@@ -598,7 +593,7 @@ class Replica:
             effects.published, self._observed.messages = self._observed.messages, []
         waits = self._proposals.wait, self._reads.wait
         effects.soon = Wait.BRIEFLY in waits or self._proposals.batching.nodes.waiting
-        effects.again |= Wait.LOOK in waits or bool(self._waiters.unserved)
+        effects.again |= Wait.LOOK in waits
 
     def awaits(self, prefetch: Prefetch) -> bool:
         """Tell whether the records of these keys are still of use."""

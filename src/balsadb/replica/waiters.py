@@ -30,7 +30,7 @@ removed."""
 class Waiter:
     """One command that waits."""
 
-    __slots__ = ("awaited", "early", "gone", "names", "number", "reply", "request", "under_way", "until_ms")
+    __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "under_way", "until_ms")
 
     def __init__(
         self, number: int, request: Request, awaited: Awaited, reply: Blocked, until_ms: int
@@ -46,8 +46,6 @@ class Waiter:
         """What it got when it ran last."""
         self.under_way = False
         """True while the command runs again."""
-        self.early = False
-        """True while it does so for an element that was not committed, and no other is woken for that."""
         self.gone = False
         """True once it was answered, or its client is away."""
 
@@ -66,8 +64,6 @@ class Waiters:
         """How many clients follow the changes of keys with a prefix, by its length."""
         self._needing = 0
         """How many wait for something that must stay there."""
-        self.unserved: list[bytes] = []
-        """Names that an early command has left: it may not have taken what was kept for it."""
 
     def __len__(self) -> int:
         """Return how many there are."""
@@ -108,12 +104,6 @@ class Waiters:
     def park_again(self, waiter: Waiter, reply: Blocked) -> None:
         """Let a command wait on that has found nothing once more."""
         waiter.reply, waiter.under_way = reply, False
-        self._release(waiter)
-
-    def _release(self, waiter: Waiter) -> None:
-        if waiter.early:
-            waiter.early = False
-            self.unserved += waiter.names
 
     def _enter(self, waiter: Waiter, names: list[bytes]) -> None:
         waiter.names = names
@@ -144,23 +134,19 @@ class Waiters:
             heapify(self._until)
         heappush(self._until, (waiter.until_ms, waiter.number, waiter))
 
-    def wake(self, name: bytes, kind: int, count: int, early: bool = False) -> list[Request]:
+    def wake(self, name: bytes, kind: int, count: int) -> list[Request]:
         """Return the commands that are to run again, the oldest first, since a record was changed.
 
         They are up to `count` of those that wait for its kind, and all that need what may be gone.
-        `early`: the change is in the log and not committed.
         """
         found: list[Request] = []
         for waiter in self.by_name.get(name, {}).values():
-            if not count and (early or not self._needing):
+            if not count and not self._needing:
                 break
-            if waiter.early and not early:
-                count -= count > 0
-            needs = waiter.awaited.needed and not early
-            if waiter.under_way or not (needs or (count and waiter.awaited.kind == kind)):
+            if waiter.under_way or not (waiter.awaited.needed or (count and waiter.awaited.kind == kind)):
                 continue
             count -= waiter.awaited.kind == kind and count > 0
-            waiter.under_way, waiter.early = True, early
+            waiter.under_way = True
             found.append(waiter.request)
         return found
 
@@ -187,7 +173,6 @@ class Waiters:
         if waiter is None:
             return None
         waiter.gone = True
-        self._release(waiter)
         self._needing -= waiter.awaited.needed
         if (prefix := waiter.awaited.prefix) is not None:
             self._prefixes[len(prefix)] -= 1

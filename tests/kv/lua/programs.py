@@ -2,7 +2,10 @@
 
 They end, and say nothing that depends on addresses or on the order of `pairs`. `whole` keeps them from asking
 for the length of a table with holes: there Lua may answer with any border, and does so by how the table has
-grown. Everything else is fair. Values mostly have the type that is wanted, so that programs get far; the rest
+grown. `plain` keeps them from turning the sign of a NaN, which differs between processors, and from giving a
+command -0, which Redis 7.0 and 7.4 write differently.
+
+Everything else is fair. Values mostly have the type that is wanted, so that programs get far; the rest
 meets errors, whose texts count too.
 """
 
@@ -95,7 +98,8 @@ NUMERIC = [
     "($n / $n)",
     "($n % $n)",
     "$n ^ 2",
-    "-($n)",
+    "-(plain($n))",
+    "($[-0/-1/-(2 - 2)])",
     "#($s)",
     "#(whole($t))",
     "$f($n, $s)",
@@ -107,7 +111,8 @@ NUMERIC = [
     'string.find($s, "$P")',
     "string.find($s, $s, $[1/2/-1], true)",
     # Without those that C libraries round each in their own way.
-    "math.$[floor/ceil/abs/sqrt/deg/rad]($n)",
+    "math.$[floor/ceil/sqrt/deg/rad]($n)",
+    "math.abs(plain($n))",
     "math.$[max/min/fmod]($n, $n)",
     "select($[1/2/-1/'#'], $n, $n)",
     "table.getn(whole($t))",
@@ -117,12 +122,12 @@ NUMERIC = [
     "struct.unpack('>i4', struct.pack('>i4', $n))",
     "(cmsgpack.unpack(cmsgpack.pack(tonumber($n))))",
     "($b and $n or $n)",
-    "redis.call('ECHO', $n) + 0",
+    "redis.call('ECHO', plain($n)) + 0",
 ]
 TEXTUAL = [
     "($s .. $s)",
     "($s .. $n .. $s)",
-    "tostring($n)",
+    "text($n)",
     "string.sub($s, $[1/2/-2/0], $[2/-1/10])",
     "string.$[upper/lower/reverse]($s)",
     "($s):$[upper()/lower()/rep(2)/sub(2)/len()]",
@@ -138,7 +143,7 @@ TEXTUAL = [
     "redis.sha1hex($s)",
     "bit.tohex($n)",
     "struct.pack($['>I2'/'<i4'/'>d'/'!4 b'], $n)",
-    "redis.call('ECHO', $s)",
+    "redis.call('ECHO', plain($s))",
     # Tables may hold themselves, and so take for ever to write.
     "cjson.encode({text($s), x = tonumber($n)})",
     "cjson.encode({text($s), tonumber($n)})",
@@ -390,7 +395,7 @@ class Draw:
             return self.random.choice(names)
         makers = {NUMBER: self.number, STRING: self.string, TABLE: self.table, BOOLEAN: self.boolean}
         return (
-            makers[kind](depth) if kind in makers else self.pick("tostring", "type", "math.abs", "string.len")
+            makers[kind](depth) if kind in makers else self.pick("text", "type", "math.floor", "string.len")
         )
 
     def number(self, depth: int) -> str:
@@ -445,6 +450,10 @@ local steps = 0
 local function text(v)
   if type(v) == "table" or type(v) == "function" then return "?" end
   return tostring(v)
+end
+local function plain(v)
+  if v ~= v or v == 0 then return 0 end
+  return v
 end
 local function step()
   steps = steps + 1

@@ -9,7 +9,7 @@ from balsadb.kv.command import Command, Handler, Kind
 from balsadb.kv.commands.numbers import fits, integer
 from balsadb.kv.commands.options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.refusals import NOT_AN_INTEGER, invalid_expire_time
+from balsadb.kv.refusals import NOT_AN_INTEGER, Refused, invalid_expire_time
 from balsadb.kv.reply import OK, Refusal, Reply
 from balsadb.kv.store import deadline_of
 
@@ -62,8 +62,6 @@ def persist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     conditions = _ALWAYS if len(argv) == 3 else _conditions(argv[3:])
-    if isinstance(conditions, Refusal):
-        return conditions
     time = integer(argv[2])
     if time is None:
         return NOT_AN_INTEGER
@@ -82,17 +80,19 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     return 1 if refusal is None else refusal
 
 
-def _conditions(words: list[bytes]) -> set[bytes] | Refusal:
+def _conditions(words: list[bytes]) -> set[bytes]:
     chosen: set[bytes] = set()
     for word in words:
         option = word[:3].upper()
         if option not in (b"NX", b"XX", b"GT", b"LT"):
             shown = word[:_SHOWN_MAX].partition(b"\0")[0].rstrip(b"\r\n").translate(_PRINTABLE)
-            return Refusal(b"ERR Unsupported option " + shown)
+            raise Refused(Refusal(b"ERR Unsupported option " + shown))
         chosen.add(option)
     if b"NX" in chosen and len(chosen) > 1:
-        return _CLASH
-    return _CLASH_GT_LT if {b"GT", b"LT"} <= chosen else chosen
+        raise Refused(_CLASH)
+    if {b"GT", b"LT"} <= chosen:
+        raise Refused(_CLASH_GT_LT)
+    return chosen
 
 
 def suits(conditions: set[bytes], former: int, deadline: int) -> bool:

@@ -37,6 +37,7 @@ from balsadb.kv.reply import (
     Status,
     Text,
 )
+from balsadb.kv.scripts import Scripts
 from balsadb.kv.store import OverlayStore
 
 _scripting = Family("scripting", "scripting")
@@ -54,6 +55,9 @@ _NOTICE: Final = 2
 """Lines of a lower level are dropped, as by a Redis with its default `loglevel`."""
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _NOT_IN_SCRIPT: Final = NOT_IN_SCRIPT
+_collects: Final = gc.isenabled
+_stop_collecting: Final = gc.disable
+_start_collecting: Final = gc.enable
 
 READS: Final = 1
 WRITES: Final = 2
@@ -113,13 +117,13 @@ def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) 
     Tables of it that know themselves are garbage when it ends, and only Python's collector finds them. That
     rests meanwhile, or it would count them among what stays, and never look again.
     """
-    collects = gc.isenabled()
-    gc.disable()
+    collects = _collects()
+    _stop_collecting()
     try:
         return _run(space, program, argv, reads_only)
     finally:
         if collects:
-            gc.enable()
+            _start_collecting()
         space.scripts.steps += program.steps
         if program.steps > _GARBAGE_STEPS:
             gc.collect(0)
@@ -209,8 +213,11 @@ def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
         return function is not None and (not function.longest or function.longest > _LONG_STEPS)
     if command.name == b"EVAL":
         return space.scripts.longest(argv[1]) > _LONG_STEPS
-    sha = argv[1].lower()
-    return sha in space.scripts and space.scripts.longest(sha) > _LONG_STEPS
+    return space.scripts.longest(argv[1]) > _LONG_STEPS and _is_long(space.scripts, argv[1].lower())
+
+
+def _is_long(scripts: Scripts, sha: bytes) -> bool:
+    return sha in scripts and scripts.longest(sha) > _LONG_STEPS
 
 
 _SHA_BYTES: Final = 40

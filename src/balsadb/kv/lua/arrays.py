@@ -8,6 +8,8 @@ from balsadb.kv.lua.numbers import COUNTED
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import Again, Table, Value
 
+_BORDER_MAX: Final = 2**31
+"""The search for a length ends here: a table can be made for it to go on a thousand times."""
 _SEARCH_STEPS: Final = 20
 """What the length of a table costs that has other fields, or had more elements."""
 
@@ -20,6 +22,8 @@ def border(table: dict[Value, Value]) -> int:
     if table.get(float(high)) is not None:
         low, high = high, high + 1
         while table.get(float(high)) is not None:  # only in a table with holes
+            if high > _BORDER_MAX:
+                return high
             low, high = high, 2 * high
     while high - low > 1:
         middle = (low + high) // 2
@@ -61,7 +65,8 @@ def length(run: Run, value: Value) -> float:
         return float(len(value))
     if not isinstance(value, dict):
         raise Again
-    size = len(value)
-    if size and value.get(float(size)) is None:
-        run.steps -= _SEARCH_STEPS
+    size = float(len(value))
+    if not size or (value.get(size) is not None and value.get(size + 1.0) is None):
+        return size
+    run.steps -= _SEARCH_STEPS
     return float(border(value))

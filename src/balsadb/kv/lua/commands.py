@@ -31,6 +31,8 @@ def _word_of_number(value: Value) -> bytes:
 
 def _ask(run: Run, words: list[bytes]) -> Any:
     """Return the reply of a command, which costs as much as it looks at."""
+    if run.registered is not None:
+        raise LuaError(error_table(b"ERR a library can't run commands while it loads"))
     reply = run.host.call(words)
     run.spend(ITEM_STEPS * run.host.looked())
     return reply

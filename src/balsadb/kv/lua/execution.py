@@ -27,9 +27,14 @@ class ScriptError(Exception):
         """Of the reply: code and message."""
 
 
-_MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
+MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
 """What a mistake in the interpreter ends in. It is the same on all nodes, which would stop together, and at
 each start again. As nothing stays of a script that fails, they can go on."""
+
+
+def mistake_text(error: Exception) -> bytes:
+    """Return the reply for one of `MISTAKES`."""
+    return b"ERR the interpreter has failed with %b; nothing was done" % type(error).__name__.encode()
 
 
 class Program:
@@ -47,9 +52,8 @@ class Program:
         run = Run(host, steps)
         try:
             return self.execute(run, keys, arguments)
-        except _MISTAKES as error:
-            text = b"ERR the interpreter has failed with %b; nothing was done" % type(error).__name__.encode()
-            raise ScriptError(text) from error
+        except MISTAKES as error:
+            raise ScriptError(mistake_text(error)) from error
         finally:
             self.steps = steps - run.steps
             if self.steps > self.longest:

@@ -13,10 +13,18 @@ from balsadb.kv.lua.operations import ARITHMETIC, is_true
 from balsadb.kv.lua.syntax import Binary, Literal, Node, Parenthesis, Unary
 
 _CHOICES: Final = (b"and", b"or")
+_POWER_MAX: Final = 64.0
 
 
 def _numeral(node: Node) -> float | None:
     return node.value if isinstance(node, Literal) and type(node.value) is float else None
+
+
+def _folds(operator: bytes, left: float, right: float) -> bool:
+    """Tell whether to calculate now. A hard power waits for the run, which pays for it in steps."""
+    if operator == b"^":
+        return not left or (abs(right) <= _POWER_MAX and right.is_integer())
+    return bool(right) or operator not in (b"/", b"%")
 
 
 class Folder:
@@ -58,7 +66,7 @@ class Folder:
             goes_on = isinstance(left, Literal) and is_true(left.value) is (operator == b"and")
             return right if goes_on and isinstance(right, Literal) else Binary(line, operator, left, right)
         a, b = _numeral(left), _numeral(right)
-        if operator in EVENTS and a is not None and b is not None and (b or operator not in (b"/", b"%")):
+        if operator in EVENTS and a is not None and b is not None and _folds(operator, a, b):
             result = ARITHMETIC[EVENTS[operator]](a, b)
             if result == result:
                 return Literal(line, result)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from balsadb.kv.lua.arrays import array
 from balsadb.kv.lua.environment import FUNCTION, LOADING
-from balsadb.kv.lua.execution import Program, error_text, execute, give_globals
+from balsadb.kv.lua.execution import MISTAKES, Program, error_text, execute, give_globals, mistake_text
 from balsadb.kv.lua.failure import LimitExceeded, LuaError, LuaSyntaxError
 from balsadb.kv.lua.host import Host
 from balsadb.kv.lua.library.registration import FLAGS, NAME, NAME_ERROR, Registered
@@ -36,13 +36,15 @@ class Library:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
-        run = Run(Host())  # no function that calls commands is in reach of a library that loads
+        run = Run(Host())
         try:
             found = self.register(run)
         except LimitExceeded:
             raise LuaSyntaxError(_TIMEOUT) from None
         except (LuaError, TypeError) as error:
             raise LuaSyntaxError(b"ERR Error registering functions: " + error_text(run, error)) from None
+        except MISTAKES as error:
+            raise LuaSyntaxError(mistake_text(error)) from error
         if not found:
             raise LuaSyntaxError(b"ERR No functions registered")
         self.functions = {each: LibraryFunction(self, each, function) for each, function in found.items()}

@@ -59,10 +59,8 @@ class Chunk:
         finally:
             sys.setrecursionlimit(limit)
         self.are_fixed = module.are_fixed
-        self.items = items
-        """Tables of words of which the text only takes single ones."""
-        self.longest = parser.longest
-        """The highest number of such a word."""
+        self.items = {name: parser.longest[name] for name in items}
+        """Tables of words of which the text only takes single ones, with the highest number of those."""
         self._code: CodeType = code
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 from itertools import chain, count, islice, repeat
 from typing import Final
@@ -20,6 +21,9 @@ _WHOLE: Final = 2.0**53
 def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) -> Iterable[float]:
     """Return the numbers of a loop, each of whose rounds takes `steps`."""
     start, end, by = _bound(b"initial value", first), _bound(b"limit", last), _bound(b"step", step)
+    start = start - by + by  # as Lua begins
+    if math.isnan(start) or math.isnan(end):
+        return ()
     if start == 1.0 and by == 1.0 and end <= _BLOCKS[1]:
         size = int(end) if end >= 1.0 else 0
         run.spend(size * steps)
@@ -51,7 +55,7 @@ def _is_whole(number: float) -> bool:
 def _blocks(run: Run, steps: int, number: float, end: float, step: float) -> Iterator[Iterable[float]]:
     """Yield the numbers of a loop in blocks."""
     sizes = chain(_BLOCKS, repeat(_BLOCKS[-1]))
-    whole = number.is_integer() and step.is_integer() and step != 0 and max(abs(number), abs(end)) < _WHOLE
+    whole = number.is_integer() and step.is_integer() and step != 0 and max(abs(end), abs(number)) < _WHOLE
     left = int((end - number) // step) + 1 if whole else 0
     for size in sizes:
         if whole:

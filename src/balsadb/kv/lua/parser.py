@@ -94,7 +94,7 @@ class Parser:
         """How often the script uses which global variable."""
         self.items: Counter[bytes] = Counter()
         """How often that is only for an element with a small number, as in `KEYS[1]`."""
-        self.longest = 0
+        self.longest: Counter[bytes] = Counter()
         """The largest of these numbers."""
 
     def parse(self) -> Function:
@@ -455,7 +455,7 @@ class Parser:
         number = node.key.value
         if node.table.local is None and type(number) is float and number in _ITEMS:
             self.items[node.table.name] += count
-            self.longest = max(self.longest, int(number))
+            self.longest[node.table.name] = max(self.longest[node.table.name], int(number))
 
     def _key(self) -> Node:
         self._expect(b"[")

@@ -421,8 +421,8 @@ def _read(source: bytes) -> Pattern:
 
 def compiled(run: Run, source: bytes) -> Pattern:
     """Return the pattern of a source. Reading it has its price, once in a run; a long one each time."""
-    if source not in run.patterns:
+    if source not in run.notes.patterns:
         run.spend(_READ_STEPS + _BYTE_STEPS * len(source))
         if len(source) <= SHORT_BYTES_MAX:
-            run.patterns.add(source)
+            run.notes.patterns.add(source)
     return _read(source)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from balsadb.doubles import shortest
 from balsadb.kv.lua.arrays import array, ordered_keys
 from balsadb.kv.lua.failure import LuaError
 from balsadb.kv.lua.limits import REPLY_DEPTH_MAX
-from balsadb.kv.lua.numbers import shortest, to_long
+from balsadb.kv.lua.numbers import to_long
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
+
+_TABLE: Final = Table  # an imported name is looked up each time, compiled or not
 
 
 def error_table(text: bytes) -> Table:
@@ -45,7 +48,9 @@ def _from_form(run: Run, reply: Any) -> Value:
     if kind is forms.error:
         return Table({b"err": reply.text, b"ignore_error_stats_update": TRUE})
     if kind is forms.status:
-        return Table({b"ok": reply.text})
+        status = _TABLE()
+        status[b"ok"] = reply.text
+        return status
     if kind is forms.null_array:
         return None if run.resp3 else FALSE
     if kind is forms.lines:

@@ -23,6 +23,19 @@ _FRAMES_A_CALL: Final = 12
 """Functions of Python that one call of Lua may take, at the very most."""
 
 
+class Notes:
+    """What library functions remember during a run."""
+
+    def __init__(self) -> None:
+        self.names: dict[Value, int] = {}
+        """The numbers that stand for addresses in texts."""
+        self.patterns: set[bytes] = set()
+        """The patterns that the script has paid for."""
+        self.walks: dict[Table, Walk] = {}
+        """The tables that `next` goes through."""
+        self.json: Settings | None = None
+
+
 class Run:
     """The first argument of every function."""
 
@@ -57,13 +70,7 @@ class Run:
         """What runs now, if that is one."""
         self.registered: dict[bytes, Registered] | None = None
         """Functions of the library that loads, if one does."""
-        self.names: dict[Value, int] = {}
-        """The numbers that stand for addresses in texts."""
-        self.patterns: set[bytes] = set()
-        """The patterns that the script has paid for."""
-        self.walks: dict[Table, Walk] = {}
-        """The tables that `next` goes through."""
-        self._json: Settings | None = None
+        self._notes: Notes | None = None
 
     def spend(self, steps: int) -> None:
         """Count steps that a library function takes."""
@@ -109,10 +116,18 @@ class Run:
         sys.setrecursionlimit(self.recursion_limit)
 
     @property
+    def notes(self) -> Notes:
+        """What the library remembers; most runs need nothing of it."""
+        if self._notes is None:
+            self._notes = Notes()
+        return self._notes
+
+    @property
     def json(self) -> Settings:
         """What the script has set for `cjson`."""
-        if self._json is None:
+        notes = self.notes
+        if notes.json is None:
             from balsadb.kv.lua.library.json import Settings
 
-            self._json = Settings()
-        return self._json
+            notes.json = Settings()
+        return notes.json

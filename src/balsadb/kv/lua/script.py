@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hashlib import sha1
-from typing import Any
+from typing import Any, Final
 
 from balsadb.kv.lua.arrays import array
 from balsadb.kv.lua.environment import SCRIPT
@@ -12,6 +12,8 @@ from balsadb.kv.lua.failure import LuaSyntaxError
 from balsadb.kv.lua.library.registration import FLAGS
 from balsadb.kv.lua.loader import Chunk
 from balsadb.kv.lua.run import Run
+
+_WHOLE: Final = -1
 
 
 class Script(Program):
@@ -25,21 +27,23 @@ class Script(Program):
             self._chunk = Chunk(text, b"@user_script", SCRIPT)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling script (new function): " + error.text) from None
-        self._lists_keys = b"KEYS" in self._chunk.items
-        self._lists_arguments = b"ARGV" in self._chunk.items
+        items = self._chunk.items
+        self._keys_taken, self._arguments_taken = items.get(b"KEYS", _WHOLE), items.get(b"ARGV", _WHOLE)
+        self._main = self._chunk.main() if self._chunk.are_fixed else None
 
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
-        chunk = self._chunk
-        run.keys = _padded(keys, chunk.longest) if self._lists_keys else array([*keys])
-        run.arguments = _padded(arguments, chunk.longest) if self._lists_arguments else array([*arguments])
-        if not chunk.are_fixed:
-            give_globals(run, SCRIPT)
-        return execute(run, chunk.main(), self.sha)
+        run.keys, run.arguments = _words(keys, self._keys_taken), _words(arguments, self._arguments_taken)
+        if self._main is not None:
+            return execute(run, self._main, self.sha)
+        give_globals(run, SCRIPT)
+        return execute(run, self._chunk.main(), self.sha)
 
 
-def _padded(words: list[Any], size: int) -> list[bytes | None]:
-    """Return the client's words for a script that takes single ones. Behind the last there is nil."""
-    return words if len(words) >= size else words + [None] * (size - len(words))
+def _words(words: list[Any], taken: int) -> Any:
+    """Return the client's words: a table, or a list for a script that takes single ones up to a number."""
+    if taken == _WHOLE:
+        return array(words)
+    return words if len(words) >= taken else words + [None] * (taken - len(words))
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:

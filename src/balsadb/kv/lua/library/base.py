@@ -141,13 +141,13 @@ def type_(run: Run, value: Value = ABSENT, *_: Value) -> Value:
 def next_(run: Run, value: Value = ABSENT, key: Value = None, *_: Value) -> Value:
     table = arguments.table(1, value)
     if key is None:
-        run.walks.pop(table, None)
+        run.notes.walks.pop(table, None)
         return _first_pair(run, table)
-    walk = run.walks.get(table)
+    walk = run.notes.walks.get(table)
     weigh(run, key)
     if walk is None or walk.keys[walk.place] != key:
         run.spend(3 * len(table))
-        walk = run.walks[table] = Walk(ordered_keys(table), key)
+        walk = run.notes.walks[table] = Walk(ordered_keys(table), key)
     keys, before = walk.keys, walk.place
     for place in range(before + 1, len(keys)):
         value = get(table, keys[place])
@@ -277,7 +277,7 @@ def plain_text(run: Run, value: Value) -> bytes:
     if value is None:
         return b"nil"
     # Addresses would differ from node to node, so what is written is numbered.
-    names = run.names
+    names = run.notes.names
     return b"%b: 0x%012x" % (TYPE_NAMES[type(value)], names.setdefault(value, len(names) + 1))
 
 

@@ -111,6 +111,8 @@ def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
                 parts.append(text[:size] + b"\0" * (kind == b"s"))
             elif kind in b"fd":
                 number = arguments.number(position, value)
+                if number != number:
+                    number = -math.nan  # its sign differs between processors (rule S4)
                 parts.append(_single(number, order) if kind == b"f" else struct.pack(f"{order}d", number))
             else:
                 parts.append(_integer(arguments.number(position, value), size, order))

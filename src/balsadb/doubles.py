@@ -1,0 +1,113 @@
+"""Floating-point numbers as Redis writes them, and the usual ones read without Python's parser.
+
+Scores and the numbers of scripts are mostly small integers, or times in seconds with a fraction. Once
+compiled, integer arithmetic converts those faster than `repr` and `float` do, with the same result.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+_PLAIN_ZEROS: Final = 7
+"""Zeros that are written out before a number gets an exponent."""
+_MANTISSA_BITS: Final = 53
+_EXACT_DIGITS: Final = 15
+"""A whole number of so many digits is exact."""
+_DIGITS_MAX: Final = 18
+"""So many fit into 63 bits."""
+_WHOLE_MAX: Final = 2.0**62
+"""Whole numbers up to here are written as such."""
+_ZERO: Final = 0x30
+_POINT: Final = 0x2E
+_KEPT: Final = 1_025
+_TEXTS: Final = [b"%d" % number for number in range(_KEPT)]
+
+
+def parse_plain(text: bytes) -> float:
+    """Return the number of some digits with at most one point, or -1.0: then `float` has to read it."""
+    if len(text) > _DIGITS_MAX:
+        return -1.0
+    whole: i64 = 0
+    part: i64 = 0
+    scale: i64 = 0
+    for place in range(len(text)):
+        byte: i64 = text[place]
+        if byte == _POINT and not scale:
+            scale = 1
+        elif not _ZERO <= byte <= _ZERO + 9:
+            return -1.0
+        elif scale:
+            part, scale = 10 * part + byte - _ZERO, 10 * scale
+        else:
+            whole = 10 * whole + byte - _ZERO
+    if not scale:
+        return float(whole) if 0 < len(text) <= _EXACT_DIGITS else -1.0
+    if 1 < len(text) <= _EXACT_DIGITS:
+        return float(whole * scale + part) / float(scale)  # both are exact, so it is rounded once
+    if scale <= whole < 1 << _MANTISSA_BITS:
+        # The fraction is too far from the middle between two doubles for its own rounding to matter.
+        return float(whole) + float(part) / float(scale)
+    return -1.0
+
+
+def format_whole(number: float) -> bytes | None:
+    """Return the digits of a whole number that is not huge; -0 is 0. None for any other number."""
+    if not -_WHOLE_MAX <= number <= _WHOLE_MAX:
+        return None
+    whole = int(number)
+    if float(whole) != number:
+        return None
+    return _TEXTS[whole] if 0 <= whole < _KEPT else str(whole).encode()
+
+
+def shortest(number: float) -> bytes:
+    """Return the shortest text that reads back as the same number, in the form that Redis 7.4 gives it."""
+    if math.isnan(number) or math.isinf(number):
+        return b"nan" if math.isnan(number) else b"inf" if number > 0 else b"-inf"
+    if math.copysign(1.0, number) < 0:
+        return b"-" + shortest(-number)
+    if number == 0:
+        return b"0"
+    if number > 1 and number < _WHOLE_MAX and number != float(int(number)):
+        return _with_fraction(number).encode()
+    mantissa, _, power = repr(number).partition("e")
+    whole, _, part = mantissa.partition(".")
+    digits = (whole + part).rstrip("0")
+    return _write(digits.lstrip("0"), int(power or 0) + len(whole) - len(digits)).encode()
+
+
+def _with_fraction(number: float) -> str:
+    """Write a number above 1 that is not whole, digit by digit until no other double is as close (Steele and
+    White, "How to print floating-point numbers accurately")."""
+    bits: i64 = _MANTISSA_BITS + 1 - math.frexp(number)[1]
+    one: i64 = 1 << bits
+    digits: i64 = int(number)
+    rest: i64 = int((number - float(digits)) * float(one))
+    margin: i64 = 1
+    places: i64 = 0
+    while margin <= rest <= one - margin:
+        rest *= 10
+        margin *= 10
+        places += 1
+        digits = 10 * digits + (rest >> bits)
+        rest &= one - 1
+    if 2 * rest > one or (2 * rest == one and digits & 1):
+        digits += 1
+    return _write(str(digits), -places)
+
+
+def _write(digits: str, exponent: int) -> str:
+    """Write digits x 10^exponent."""
+    count = len(digits)
+    scientific = exponent + count - 1
+    if exponent >= 0 and abs(scientific) < count + _PLAIN_ZEROS:
+        return digits + "0" * exponent
+    if exponent < 0 and (exponent > -_PLAIN_ZEROS or abs(scientific) < 4):
+        point = count + exponent
+        return f"0.{'0' * -point}{digits}" if point <= 0 else f"{digits[:point]}.{digits[point:]}"
+    mark = "." if count > 1 else ""
+    return f"{digits[0]}{mark}{digits[1:]}{'e-' if scientific < 0 else 'e+'}{abs(scientific)}"
