@@ -136,6 +136,7 @@ def measure(ours: Ours, load: Load, clients: int, seconds: float) -> Pair:
             resp_call(address, "SCRIPT", "LOAD", load.script)
             if load.value:
                 fill(address, load.keys, load.value)
+        ours.rest()  # or the load would pay for the checkpoint of what was removed or filled in
         before = sum(map(cpu_seconds, pids))
         results.append(load_resp([address], command, clients, 1, seconds, load.keys))
         costs.append((sum(map(cpu_seconds, pids)) - before) / results[-1].operations * 1e6)

@@ -9,6 +9,9 @@ Clients wait in BLPOP without a timeout, and for a while nothing happens: the no
 entries are compared with those of the same time without them. Then an element goes from a client of one node
 to one that waits at another, in turns with a SET of the first one.
 
+Watchers wait in CHANGES, each for a prefix of its own, while 64 clients set other keys: in turns with the
+same load on a cluster without watchers.
+
 The exit status is 1 when a message was lost. An aim that was missed is only printed.
 """
 
@@ -16,6 +19,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import resource
 import sys
 import tempfile
@@ -28,7 +32,17 @@ import hiredis
 import uvloop
 
 from appends import Connection
-from harness import BenchError, Machine, cpu_seconds, leave_on_signals, pack_command, raft_fact, split_address
+from harness import (
+    BenchError,
+    Machine,
+    cpu_seconds,
+    leave_on_signals,
+    pack_command,
+    raft_fact,
+    resp_call,
+    split_address,
+)
+from loads import load_resp
 from report import print_rows
 from systems import Ours
 
@@ -37,6 +51,9 @@ IDLE_SHARE_MAX = 0.01
 """Of a processor, of all nodes together, for all clients that wait."""
 POP_TIMES_MAX = 2.0
 """From push to pop may take so many times as long as a SET."""
+WATCHED_SHARE_MIN = 0.8
+"""Of the SETs a second without watchers."""
+TURN_SECONDS = 0.25
 WARM_UP_SECONDS = 1.0
 EVERYBODY_HEARS = 20
 """Messages a second that go to all subscribers."""
@@ -235,7 +252,54 @@ async def measure_elements(ours: Ours, options: argparse.Namespace) -> list[str]
     return [f"from push to pop takes {ratio:.1f} times as long as a SET"] if ratio > POP_TIMES_MAX else []
 
 
-PARTS = {"messages": measure_messages, "idle": measure_idle, "elements": measure_elements}
+async def measure_watchers(ours: Ours, options: argparse.Namespace) -> list[str]:
+    """Measure what watchers cost a write."""
+    with (
+        tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name,
+        Ours(Path(name) / "watched") as watched,
+    ):
+        told: list[object] = []
+        watchers = await watch(watched, options.waiters, told.append)
+        pairs = [
+            [load_resp([one.leader_address()], "SET", 64, 1, TURN_SECONDS).rate for one in (ours, watched)]
+            for _ in range(round(options.seconds / TURN_SECONDS) or 1)
+        ]
+        resp_call(watched.leader_address(), "SET", prefix(0), "value")
+        await until(lambda: len(told) == 1, "a watcher to hear of its key")
+        for transport in watchers:
+            transport.close()
+    ratio = median(second / first for first, second in pairs)
+    rates = [f"{median(column):,.0f}" for column in zip(*pairs, strict=True)]
+    print_rows(
+        "watchers", ("SET/s without", "with", "ratio"), [[f"{options.waiters:,}", *rates, f"{ratio:.2f}"]]
+    )
+    return [f"watchers leave {ratio:.0%} of the SETs"] if ratio < WATCHED_SHARE_MIN else []
+
+
+def prefix(number: int) -> str:
+    """Return what a watcher follows. It begins as the keys of the load do, and has one of several lengths."""
+    return f"key:{number}:"
+
+
+async def watch(ours: Ours, count: int, take: Callable[[object], None]) -> list[asyncio.Transport]:
+    """Let watchers wait at all nodes."""
+    servers = ours.cluster.servers
+    with contextlib.suppress(BenchError):
+        resp_call(servers[0], "CHANGES", "", "$")  # is refused, and has changes kept from now on
+    await asyncio.sleep(WARM_UP_SECONDS)
+    found = await connect(
+        servers, count, take, lambda number: pack_command("CHANGES", "BLOCK", "0", prefix(number), "$")
+    )
+    await asyncio.sleep(2 * WARM_UP_SECONDS)
+    return found
+
+
+PARTS = {
+    "messages": measure_messages,
+    "idle": measure_idle,
+    "elements": measure_elements,
+    "watchers": measure_watchers,
+}
 
 
 async def measure(ours: Ours, options: argparse.Namespace) -> list[str]:
@@ -248,7 +312,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--subscribers", type=int, default=1_000, help="default 1,000")
     parser.add_argument("--rate", type=int, default=1_000, help="messages a second (default 1,000)")
-    parser.add_argument("--waiters", type=int, default=10_000, help="clients in BLPOP (default 10,000)")
+    parser.add_argument("--waiters", type=int, default=10_000, help="in BLPOP or CHANGES (default 10,000)")
     parser.add_argument("--seconds", type=float, default=10.0, help="for each measurement (default 10)")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="parts to measure")
     options = parser.parse_args(arguments)

@@ -236,3 +236,10 @@ def test_who_is_spared_in_the_moment_in_which_its_own_proposal_is_committed_hear
     cluster.settle()
     assert spared(cluster) == {3}
     assert cluster.node(3).applied_index >= index
+
+
+def test_a_follower_with_blocked_clients_is_not_spared(cluster):
+    cluster.node(3).note_waiting(True)
+    race(cluster)
+    race(cluster)
+    assert not spared(cluster)

@@ -156,3 +156,22 @@ def test_many_changes_come_in_parts(rig, monkeypatch):
         seen += shown(request)
         [[reached, _]] = request.replies
     assert [key for key, *_ in seen] == [b"p%d" % number for number in range(0, 25, 2)]
+
+
+@pytest.mark.parametrize("line", ["SET p a", "FLUSHALL"])
+def test_a_client_that_waits_misses_nothing_while_other_keys_fill_the_history(rig, line):
+    rig.machine._space.history.bytes_max = 50 * history.CHANGE_BYTES
+    waiting, timed = ask(rig, "CHANGES BLOCK 0 p $"), ask(rig, "CHANGES BLOCK 50 p $")
+    for number in range(100):
+        do(rig, f"SET q{number} x")
+    rig.tick(10)
+    assert timed.replies == [[revision(rig), []]]
+    do(rig, line)
+    assert [key for key, *_ in shown(waiting)] == [b"p" if line == "SET p a" else None]
+
+
+def test_a_client_that_waits_hears_when_changes_were_not_kept_for_a_while(rig):
+    waiting = ask(rig, "CHANGES BLOCK 0 p $")
+    for line in "CONFIG.EVENTS K", "SET p1 a", "CONFIG.EVENTS d", "SET p2 b":
+        do(rig, line)
+    assert waiting.replies[0].text.startswith(b"COMPACTED ")

@@ -44,7 +44,7 @@ class Change:
 class History:
     """Changes by the log index of their entry."""
 
-    __slots__ = ("_bytes", "_changes", "_dropped", "_indexes", "_sizes", "bytes_max", "oldest")
+    __slots__ = ("_bytes", "_changes", "_dropped", "_indexes", "_sizes", "began", "bytes_max", "oldest")
 
     def __init__(self, bytes_max: int = HISTORY_BYTES_MAX) -> None:
         self.bytes_max = bytes_max
@@ -52,6 +52,8 @@ class History:
 
     def begin(self, index: int) -> None:
         """Forget everything, and know all changes behind an index from now on."""
+        self.began = index
+        """The node has seen all changes behind this index, whether it still knows them or not."""
         self.oldest = index
         """All changes behind this index are known."""
         self._indexes: list[int] = []

@@ -417,6 +417,10 @@ class StateMachine:
         kind = record[0].kind
         return kind, record[0].count if kind in (LIST, SORTED_SET) else ALL_SERVED
 
+    def has_followed(self, index: int) -> bool:
+        """Tell whether `keep_changes` has returned all changes behind an index."""
+        return index >= self._space.history.began
+
     def keep_changes(self) -> list[Change]:
         """Keep what the newest entry has changed for clients that follow changes, and return it."""
         return self._space.history.add(self.applied_index, self.observed, self.store)

@@ -97,7 +97,19 @@ class BlockedCommands:
                 if request.kind is _WRITE:
                     self._proposals.add(request)
                 else:
+                    waiter = self._waiters.find(request)
+                    assert waiter is not None
+                    self._skip_others(request, waiter.reply, self._machine.applied_index - 1)
                     self._due.append(request)
+
+    def _skip_others(self, request: Request, reply: Blocked, index: int) -> None:
+        """Let a CHANGES that has slept go on behind an index: no change up to there has woken it.
+
+        Otherwise it would look at the changes of all other keys, or hear that they are not kept any more.
+        """
+        argv, since = request.commands[0], reply.since[0]
+        if since < index and self._machine.has_followed(since) and awaited_by(argv, 0).prefix is not None:
+            request.commands = [[*argv[:-1], b"%d" % index]]
 
     def wake_following(self, changes: Sequence[Change]) -> None:
         """Run the commands again that follow the changes of these keys, by their prefix."""
@@ -114,6 +126,7 @@ class BlockedCommands:
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:
                 request.leaving = True  # it runs once more, so that its answer is as of now
+                self._skip_others(request, blocked, self._machine.applied_index)
                 self._due.append(request)
             elif (last := last_attempt(request.commands[0])) is None:
                 self._requests.finish(request, [blocked.otherwise])

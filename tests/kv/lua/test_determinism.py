@@ -80,3 +80,7 @@ def test_the_clock_goes_with_the_steps():
     )
     assert float(run(source)) > 0
     assert run(source) == run(source)
+
+
+def test_what_is_no_number_is_packed_alike_whatever_its_sign():
+    assert len(set(run(b"local n = 1/0 - 1/0 return {struct.pack('d', n), struct.pack('d', -n)}"))) == 1

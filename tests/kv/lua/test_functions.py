@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.lua import Library, LuaSyntaxError, ScriptError
+from balsadb.kv.lua.runtime import NAMESPACE
 
 from .scripts import Commands
 
@@ -56,6 +57,8 @@ def test_an_error_names_the_function_and_its_line():
         (HEAD, "ERR No functions registered"),
         (HEAD + b"x =", "ERR Error compiling function: user_function:2: unexpected symbol near '<eof>'"),
         (HEAD + b"redis.call('PING')", "nonexistent global variable 'call'"),
+        (HEAD + b"local function f() redis.call('PING') end f()", "can't run commands while it loads"),
+        (HEAD + b"for i = 1, 0 / 0 do end", "ERR No functions registered"),
         (HEAD + b"local x = math.pi", "nonexistent global variable 'math'"),
         (HEAD + b"redis.register_function('f')", "only applicable to Lua table"),
         (
@@ -69,3 +72,9 @@ def test_a_library_that_is_none_is_refused_in_the_words_of_redis(source, text):
     with pytest.raises(LuaSyntaxError) as error:
         Library(source)
     assert text in error.value.text.decode()
+
+
+def test_a_mistake_of_the_interpreter_refuses_the_library_and_stops_no_node(monkeypatch):
+    monkeypatch.setitem(NAMESPACE, "counted", lambda *_: {}[1])
+    with pytest.raises(LuaSyntaxError, match="the interpreter has failed with KeyError"):
+        library(b"for i = 1, 2 do end")

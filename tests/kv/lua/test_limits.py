@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 
 import pytest
 
@@ -159,3 +160,18 @@ def test_what_a_run_leaves_is_gone_in_the_next():
     assert [script.run(Commands(), [], []) for _ in range(3)] == [1, 1, 1]
     script = Script(b"local old = cjson.encode_max_depth() cjson.encode_max_depth(5) return old")
     assert [script.run(Commands(), [], []) for _ in range(2)] == [1000, 1000]
+
+
+CHEAP = {
+    "nearly hexadecimal": b"local s = '0x' .. ('1'):rep(997) .. 'z' for i = 1, 1000 do tonumber(s) end",
+    "length with holes": b"local t = {[1000] = 1} for i = 0, 998 do t[1001 * 2 ^ i] = 1 end "
+    b"for i = 1, 30000 do local n = #t end",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", CHEAP.values(), ids=CHEAP)
+def test_what_costs_few_steps_takes_little_time(source):
+    began = time.process_time()
+    assert run(source) is None
+    assert time.process_time() - began < 5

@@ -393,3 +393,8 @@ if 0 * -1 then return tostring(1 / 0) end
 ---
 local function f(a, b) return b end
 return tostring(f(-0 < 1, f(1, 1 / 0)))
+---
+local n = 0
+for i = 1, 0 / 0 do n = n + 1 end
+for i = 1, 5, 1 / 0 do n = n + 1 end
+for i = tonumber("-0"), 0 do return {n, tostring(1 / i)} end
