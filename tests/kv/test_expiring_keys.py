@@ -199,6 +199,25 @@ def test_an_overwritten_key_does_not_go_at_its_former_deadline(timed):
     assert timed.machine.next_deadline_ms is None
 
 
+@pytest.mark.parametrize("steps", [(100, 199, 1), (300,)])
+def test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due(timed, steps):
+    timed.do(f"RAFT.LEVEL {NEWEST}")
+    timed.do("SET k v PX 100")
+    timed.batch("PEXPIRE k 200", "PEXPIRE k 300")
+    assert len(list(timed.machine.store.deadlines)) == 1
+    assert timed.machine.next_deadline_ms == timed.time_ms + 100
+    for step in steps:
+        assert timed.read("DBSIZE") == 1
+        timed.clock(step)
+    assert (timed.read("DBSIZE"), timed.machine.next_deadline_ms) == (0, None)
+
+
+def test_beside_older_members_a_hint_moves_with_its_deadline(timed):
+    timed.do("SET k v PX 100")
+    timed.do("PEXPIRE k 300")
+    assert timed.machine.next_deadline_ms == timed.time_ms + 300
+
+
 @pytest.fixture
 def few_per_entry(monkeypatch):
     monkeypatch.setattr(expiry, "EXPIRED_PER_ENTRY_MAX", 3)

@@ -31,7 +31,7 @@ def test_it_agrees_with_a_set_while_it_grows_and_shrinks(monkeypatch):
         assert not items or ours.first == items[0]
 
 
-def test_a_deadline_that_moves_on_leaves_only_its_ends_in_a_checkpoint():
+def test_hints_that_come_and_go_between_two_checkpoints_are_in_neither():
     deadlines = Deadlines(MemoryBase())
     deadlines.set(make_hint(1, b"key"))
     deadlines.freeze()

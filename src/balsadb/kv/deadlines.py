@@ -3,6 +3,7 @@
 An entry of the index is a *hint*: a deadline, 8 bytes big endian, and a key behind it, so that hints sort by
 deadline. Hints only say where to look. A command that knows a key's former record takes back its hint; one
 that overwrites blindly leaves it, and it is dropped when it is due and the record says otherwise (rule C1).
+One that puts a deadline off leaves it, too: when it is due, it moves to the record's deadline.
 Which hints there are depends on the log alone, so all replicas remove the same keys at the same entries.
 
     near      the smallest hints, sorted, at most NEAR_MAX          -> due -> looked at and dropped
@@ -74,7 +75,7 @@ class Deadlines:
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
         """Those of them that the newest checkpoint certainly does not have. If they are dropped again, as by
-        a key whose deadline moves all the time, the next one need not hear of them."""
+        a lock that is released, the next one need not hear of them."""
         self._cleared = False
         """True when all hints before `_changes` were cleared away."""
         self._frozen: deque[tuple[bool, dict[bytes, bool]]] = deque()

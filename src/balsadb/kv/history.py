@@ -9,10 +9,11 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
+from balsadb.compiled import mypyc_attr
 from balsadb.kv.names import generation_of, key_of
 from balsadb.kv.observed import Observed
-from balsadb.kv.pages import Collection
-from balsadb.kv.store import Record, Records
+from balsadb.kv.pages import Collection, Value
+from balsadb.kv.store import Records
 
 HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
 """Bytes of what is kept; the oldest entries go first."""
@@ -24,6 +25,7 @@ _DROPPED_MAX: Final = 1_000
 """Removed entries are dropped from the list when there are this many, and half of all."""
 
 
+@mypyc_attr(acyclic=True)
 class Change:
     """What an entry has done to a key in the end."""
 
@@ -72,7 +74,7 @@ class History:
         changes = [Change(0, None, None)] if observed.uprooted else []
         size = 0
         for name in observed.changes:
-            value = _shown(records.get(name))
+            value = _shown(records.value(name))
             changes.append(Change(generation_of(name), key_of(name), value))
             size += CHANGE_BYTES + len(name) + (len(value) if isinstance(value, bytes) else 0)
         self._indexes.append(index)
@@ -107,8 +109,7 @@ class History:
         return newest, found
 
 
-def _shown(record: Record | None) -> bytes | int | None:
-    value = None if record is None else record[0]
+def _shown(value: Value | None) -> bytes | int | None:
     if value is None or isinstance(value, bytes):
         return value
     assert isinstance(value, Collection)

@@ -8,7 +8,7 @@ for room (`spend`), which raises the refusal; behind that nothing refuses any mo
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.account import AccountView, UsersView
@@ -19,6 +19,7 @@ from balsadb.kv.deadlines import make_hint
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.digests import Digests
 from balsadb.kv.event_classes import EXPIRED, FOLLOWED, GENERIC, HASH, KEYEVENT, KEYSPACE
+from balsadb.kv.features import TYPES
 from balsadb.kv.hashes import Hash, has_deadlines
 from balsadb.kv.history import History
 from balsadb.kv.libraries import Libraries
@@ -34,6 +35,8 @@ from balsadb.kv.store import OverlayStore, Record, Records, StringRecord, deadli
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
+
+_TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
 
 
 class Keyspace:
@@ -346,6 +349,8 @@ class Keyspace:
             self.records.hint(make_hint(deadline_ms, self.name(key)), True)
 
     def _move_hint(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
+        if 0 < former_ms < deadline_ms and self.level >= _TYPES:
+            return  # sessions and rate limits do this all the time; `expire` moves the hint when it is due
         if former_ms != deadline_ms:
             if former_ms:
                 self.records.hint(make_hint(former_ms, name), False)
@@ -508,7 +513,7 @@ class Keyspace:
         self.select(self.database)
 
     def expire(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
-        """Remove a record whose deadline that was, or fields of it, in whatever database it is.
+        """Look at a record whose hint is due, in whatever database it is: remove it, or fields of it.
 
         `now_ms` is log time as the entry under way has just set it.
         """
@@ -517,12 +522,17 @@ class Keyspace:
         if record is None or database is None:
             return
         self.select(database)
-        if deadline_of(record) == deadline_ms:
+        own_ms = deadline_of(record)
+        is_later = own_ms > deadline_ms and self.level >= _TYPES
+        if own_ms == deadline_ms or (is_later and own_ms <= now_ms):
             self._remove(name, record)
             self.observed.expired += 1
             self.notify(EXPIRED, b"expired", self._key(name))
-        elif has_deadlines(record[0]):
-            self._expire_fields(name, now_ms)
+        else:
+            if is_later:
+                self.records.hint(make_hint(own_ms, name), True)
+            if has_deadlines(record[0]):
+                self._expire_fields(name, now_ms)
         self.select(0)
 
     def _expire_fields(self, name: bytes, now_ms: int) -> None:

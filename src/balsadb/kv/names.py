@@ -76,12 +76,12 @@ def quoted(key: bytes) -> bytes:
 
 def unquoted(name: bytes) -> bytes:
     """Return the key of generation 0 that has a name."""
-    return name[2:] if name.startswith(_QUOTED) else name
+    return name if is_own_name(name) or not name.startswith(_QUOTED) else name[2:]
 
 
 def key_of(name: bytes) -> bytes:
     """Return the key whose record has a name, in whatever generation it is."""
-    return unquoted(name) if name < NAMED else name[len(key_prefix(0)) :]
+    return unquoted(name) if is_own_name(name) or name < NAMED else name[len(key_prefix(0)) :]
 
 
 def pages_of(generation: int, birth: int) -> Range:
@@ -97,7 +97,7 @@ def names_of(generation: int) -> list[Range]:
 
 def generation_of(name: bytes) -> int:
     """Return of which generation a record is."""
-    return 0 if name < NAMED else int(_GENERATION.unpack_from(name, len(NAMED))[0])
+    return 0 if is_own_name(name) or name < NAMED else int(_GENERATION.unpack_from(name, len(NAMED))[0])
 
 
 def birth_of(name: bytes) -> int:

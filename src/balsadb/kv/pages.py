@@ -181,7 +181,8 @@ class Collection(Page):
         """Return a collection that can be changed while this one stays."""
         copy = Collection(self.kind, [root.copy() for root in self.roots], self.size)
         copy.birth, copy.next_number, copy.pages = self.birth, self.next_number, self.pages
-        copy.extra = _copied(self.extra)
+        if self.extra:
+            copy.extra = _copied(self.extra)
         return copy
 
     def plain(self) -> list[Any]:

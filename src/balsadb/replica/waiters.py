@@ -60,8 +60,8 @@ class Waiters:
         self._until: list[tuple[int, int, Waiter]] = []
         """A heap of when their times are over."""
         self._number = 0
-        self._prefixes: dict[int, int] = {}
-        """How many clients follow the changes of keys with a prefix, by its length."""
+        self._prefixes: dict[int, dict[bytes, int]] = {}
+        """How many clients follow the changes of keys with a prefix, by its length and then by the prefix."""
         self._needing = 0
         """How many wait for something that must stay there."""
 
@@ -95,7 +95,8 @@ class Waiters:
         waiter = self._by_request[request] = Waiter(self._number, request, awaited, reply, until_ms)
         self._needing += awaited.needed
         if awaited.prefix is not None:
-            self._prefixes[len(awaited.prefix)] = self._prefixes.get(len(awaited.prefix), 0) + 1
+            counts = self._prefixes.setdefault(len(awaited.prefix), {})
+            counts[awaited.prefix] = counts.get(awaited.prefix, 0) + 1
         self._enter(waiter, names)
         if reply.timeout_ms:
             self._keep_time(waiter)
@@ -111,14 +112,12 @@ class Waiters:
             self.by_name.setdefault(name, {})[waiter.number] = waiter
 
     def following(self, changes: Sequence[Change]) -> list[bytes]:
-        """Return the names under which clients wait that follow the keys of these changes."""
+        """Return the names under which clients may wait that follow the keys of these changes."""
         return [
-            name
+            followed(change.generation, change.key[:length])
+            for length, counts in self._prefixes.items()
             for change in changes
-            for length in self._prefixes
-            if change.key is not None
-            and length <= len(change.key)
-            and (name := followed(change.generation, change.key[:length])) in self.by_name
+            if change.key is not None and change.key[:length] in counts
         ]
 
     def rename(self, names_of: Callable[[Awaited], list[bytes]]) -> None:
@@ -175,8 +174,11 @@ class Waiters:
         waiter.gone = True
         self._needing -= waiter.awaited.needed
         if (prefix := waiter.awaited.prefix) is not None:
-            self._prefixes[len(prefix)] -= 1
-            if not self._prefixes[len(prefix)]:
+            counts = self._prefixes[len(prefix)]
+            counts[prefix] -= 1
+            if not counts[prefix]:
+                del counts[prefix]
+            if not counts:
                 del self._prefixes[len(prefix)]
         for name in waiter.names:
             others = self.by_name[name]

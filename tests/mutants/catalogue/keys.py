@@ -32,7 +32,13 @@ KEYS = (
         "a hint is believed without a look at the key",
         "C1",
         f"{_EXPIRING}::test_an_overwritten_key_does_not_go_at_its_former_deadline",
-        ("kv.keyspace:Keyspace.expire", "if deadline_of(record) == deadline_ms:", "if True:"),
+        ("kv.keyspace:Keyspace.expire", "if own_ms == deadline_ms or", "if True or"),
+    ),
+    scripted(
+        "a key whose deadline was put off loses its hint",
+        "S6",
+        f"{_EXPIRING}::test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due",
+        ("kv.keyspace:Keyspace.expire", "if is_later:", "if False:"),
     ),
     scripted(
         "KEEPTTL is ignored",
@@ -89,6 +95,6 @@ KEYS = (
         "a client that follows changes is not woken",
         "R3",
         f"{_FOLLOWING}::test_waits_do_not_overlook_keys_of_another_length",
-        ("replica.waiters:Waiters.following", "length <= len(change.key)", "length == len(change.key)"),
+        ("replica.waiters:Waiters.following", "change.key[:length] in counts", "change.key in counts"),
     ),
 )

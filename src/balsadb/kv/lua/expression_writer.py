@@ -76,6 +76,8 @@ class ExpressionWriter:
         """Of what was written since the last place where steps are counted."""
         self.counts_depth = False
         """Whether it calls functions that may call it."""
+        self.words: dict[str, str] = {}
+        """The variables in which it has the lists of the client's words, by their place in the run."""
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
         """Make a function. `own` is the variable that it is the only value of."""
@@ -221,9 +223,8 @@ class ExpressionWriter:
         module, owner, place = self.module, node.table, node.key
         if isinstance(owner, Name) and owner.local is None and owner.name in module.items:
             assert isinstance(place, Literal)
-            return Word(
-                node.line, f"{self.known.words[owner.name]}[{int(place.value) - 1}]", (b"field", b"?")
-            )
+            words = self.words.setdefault(self.known.words[owner.name], f"w{len(self.words)}")
+            return Word(node.line, f"{words}[{int(place.value) - 1}]", (b"field", b"?"))
         table, key = self.values((node.table, node.key))
         if isinstance(table, Constant) and isinstance(key, Constant) and type(table.constant) is FrozenTable:
             name = key.constant if type(key.constant) is bytes else b"?"

@@ -91,6 +91,7 @@ class FunctionWriter(ExpressionWriter):
             f"run.steps = steps = run.steps - {self.steps}",
             "if steps < 0: run.exhaust()",
         ]
+        head += [f"{name} = {place}" for place, name in self.words.items()]
         if self.counts_depth:
             head += ["run.depth = depth = run.depth + 1", "if depth > run.depth_seen: run.deepen()"]
         else:

@@ -3,7 +3,8 @@
     time=2026-11-25T20:14:09.123Z level=info node=1 event=role role=leader term=7 reason="elected in term 7"
 
 With `--log-format json` the same fields are one JSON object a line. ("Log" is Raft's word here.) What clients
-do, keys, values and secrets are never written, and nothing is written per request.
+do, keys, values and secrets are never written, and nothing is written per request; but for what a script
+gives to `redis.log`.
 
 * A text of a stranger can't end a line, begin another one, or move a terminal's cursor: all that is not
   printable ASCII is escaped, and long values are cut.

@@ -113,6 +113,27 @@ class Node:
         digest = hashlib.sha256(beginning.encode()).digest()[:16]
         self._admission = Admission(self.replica, data.directory, digest, config.peer_address)
         self._logins.accounts.serve(self.replica, self._admission)
+        self._make_driver(stack)
+        self._listener = Listener(
+            self._driver,
+            self,
+            self._clock,
+            clients_max,
+            config.max_clients_per_address,
+            config.client_idle_ms,
+            self._logins,
+        )
+        self._listener.certificates = self.certificates
+        self._update_addresses()
+        self._watch(stack, await self._make_peers())
+        await self._serve(stack)
+        self._ask_in(stack)
+        self._tell_start()
+        collect_in_small_steps(fully=leaves_garbage(loop))
+
+    def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
+        """Put together what runs the replica and writes its log and its checkpoints."""
+        config, data, loop = self.config, self._data, asyncio.get_running_loop()
         self._driver = Driver(self.replica, data.wal, self._clock, loop, fastest_disk())
         self._driver.on_configuration = self._configuration_changed
         self._admission.configuration_changed()
@@ -128,17 +149,10 @@ class Node:
         self._driver.on_checkpoints = self._checkpoints.add
         self._driver.on_wait = self._checkpoints.pause
         self._driver.on_collect = self._checkpoints.collect
-        self._listener = Listener(
-            self._driver,
-            self,
-            self._clock,
-            clients_max,
-            config.max_clients_per_address,
-            config.client_idle_ms,
-            self._logins,
-        )
-        self._listener.certificates = self.certificates
-        self._update_addresses()
+
+    async def _make_peers(self) -> SnapshotReceiver:
+        """Put together what talks to the other nodes."""
+        data, loop = self._data, asyncio.get_running_loop()
         receiver = SnapshotReceiver(
             self._driver,
             self._checkpoints,
@@ -159,7 +173,11 @@ class Node:
             loop,
         )
         self._driver.on_snapshot = self._sender.send
-        self._watch(stack, receiver)
+        return receiver
+
+    async def _serve(self, stack: contextlib.AsyncExitStack) -> None:
+        """Start the driver, and open the ports."""
+        config, data = self.config, self._data
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
         await _listening(self._peers.start, config.peer_listen, "--peer-listen")
@@ -173,9 +191,6 @@ class Node:
             await self._start_http(stack, config.http_listen, backups)
         if config.backup_dir is not None:
             self._schedule_backups(stack, config.backup_dir, backups)
-        self._ask_in(stack)
-        self._tell_start()
-        collect_in_small_steps(fully=leaves_garbage(loop))
 
     async def _make_logins(self, stack: contextlib.AsyncExitStack) -> Logins:
         """Read the password, so that a bad file is found before anything is opened."""
