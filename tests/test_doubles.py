@@ -28,7 +28,8 @@ def some_numbers(count: int) -> list[float]:
 def test_a_number_is_written_with_the_digits_of_repr():
     for number in some_numbers(10_000):
         text = shortest(number).decode()
-        assert (float(text), significant(text)) == (number, significant(repr(number)))
+        assert float(text) == number
+        assert significant(text) == significant(repr(number)) or text == str(int(number))
 
 
 def test_plain_digits_are_read_as_float_reads_them():
@@ -56,6 +57,7 @@ def test_other_texts_are_left_to_float(text):
     [
         (1700000000.123456, b"1700000000.123456"),
         (1700000000.1234567, b"1.7000000001234567e+9"),
+        (1700000000.0, b"1700000000"),
         (-0.0, b"-0"),
         (-1.5, b"-1.5"),
         (1e20, b"1e+20"),

@@ -23,8 +23,9 @@ ALLOWED = {
         "and act on the insides of servers."
     ),
     (
-        "kv.lua.run kv.lua.runtime kv.lua.operations kv.lua.expressions kv.lua.replies kv.lua.library.base "
-        "kv.lua.library.coroutines kv.lua.library.json kv.lua.library.registration"
+        "kv.lua.run kv.lua.runtime kv.lua.operations kv.lua.expressions kv.lua.arrays kv.lua.loops "
+        "kv.lua.replies kv.lua.library.base kv.lua.library.coroutines kv.lua.library.json "
+        "kv.lua.library.registration"
     ): "A run of a script holds the state of the libraries, whose functions count their steps in the run.",
     (
         "client.aio client.blocking client.batch client.changes client.methods client.commands* "

@@ -70,9 +70,9 @@ def shortest(number: float) -> bytes:
         return b"nan" if math.isnan(number) else b"inf" if number > 0 else b"-inf"
     if math.copysign(1.0, number) < 0:
         return b"-" + shortest(-number)
-    if number == 0:
-        return b"0"
-    if number > 1 and number < _WHOLE_MAX and number != float(int(number)):
+    if (text := format_whole(number)) is not None:
+        return text
+    if 1 < number < _WHOLE_MAX:
         return _with_fraction(number).encode()
     mantissa, _, power = repr(number).partition("e")
     whole, _, part = mantissa.partition(".")

@@ -212,6 +212,16 @@ def test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due(ti
     assert (timed.read("DBSIZE"), timed.machine.next_deadline_ms) == (0, None)
 
 
+def test_a_hint_at_which_no_field_is_due_does_not_change_the_hash(timed):
+    timed.do(f"RAFT.LEVEL {NEWEST}")
+    timed.batch("HSET h a 1 b 2", "HPEXPIRE h 900 FIELDS 1 a", "PEXPIRE h 100", "PEXPIRE h 5000")
+    revision = timed.machine.store.get(b"h")[1:]
+    timed.clock(100)
+    assert timed.machine.store.get(b"h")[1:] == revision
+    timed.clock(800)
+    assert timed.machine.store.get(b"h")[0].count == 1
+
+
 def test_beside_older_members_a_hint_moves_with_its_deadline(timed):
     timed.do("SET k v PX 100")
     timed.do("PEXPIRE k 300")

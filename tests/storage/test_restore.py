@@ -11,6 +11,7 @@ from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.lua import Library
 from balsadb.kv.machine import StateMachine
+from balsadb.kv.pages import HASH, Collection, make_leaf
 from balsadb.kv.sessions import Session
 from balsadb.kv.users import Users
 from balsadb.storage.backup import verify_backup, write_backup
@@ -76,6 +77,24 @@ def test_it_goes_on_behind_the_backup_in_a_higher_term_and_knows_nothing_of_the_
     assert recovered.terms == ((9, 5),)
     state = recovered.hard_state
     assert (state.term, state.vote, state.commit) == (5, 0, 9)
+
+
+def test_a_hash_whose_fields_expire_goes_with_the_last_one(tmp_path):
+    due_ms = 1_700_000_005_000
+    fields, deadlines = make_leaf([b"f"], [[b"v", due_ms]]), make_leaf([due_ms.to_bytes(8) + b"f"], [])
+    store = StateStore(str(tmp_path / "state"))
+    batch = store.batch()
+    batch.put(b"h", encode_record((Collection(HASH, [fields, deadlines]), 7, 0)))
+    batch.bookkeeping(encode_bookkeeping(bookkeeping(1)))
+    store.write(batch)
+    write_backup(str(tmp_path / "file"), store, 5)
+    store.close()
+    run(tmp_path / "file", tmp_path / "d")
+    restored, store = machine(tmp_path / "d")
+    for index, time_ms, exists in (10, due_ms - 1, 1), (11, due_ms, 0):
+        restored.apply_empty(index, 5, time_ms)
+        assert restored.read([b"EXISTS", b"h"]) == exists
+    store.close()
 
 
 def test_keys_expire_in_the_new_cluster_when_they_would_have_in_the_old_one(tmp_path):

@@ -531,8 +531,13 @@ class Keyspace:
         else:
             if is_later:
                 self.records.hint(make_hint(own_ms, name), True)
-            if has_deadlines(record[0]):
-                self._expire_fields(name, now_ms)
+            value = record[0]
+            if isinstance(value, Collection) and has_deadlines(value):
+                next_ms = Hash(self, value).next_deadline
+                if next_ms > now_ms:
+                    self.records.hint(make_hint(next_ms, name), True)
+                elif next_ms:
+                    self._expire_fields(name, now_ms)
         self.select(0)
 
     def _expire_fields(self, name: bytes, now_ms: int) -> None:

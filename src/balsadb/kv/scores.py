@@ -11,7 +11,7 @@ import re
 import struct
 from typing import Final
 
-from balsadb.doubles import format_whole, parse_plain, shortest
+from balsadb.doubles import parse_plain, shortest
 
 _DOUBLE: Final = struct.Struct(">d")
 _pack: Final = _DOUBLE.pack
@@ -46,7 +46,7 @@ def parse_score(text: bytes) -> float | None:
 
 def format_score(score: float) -> bytes:
     """Return the shortest text that reads back as the same number, in the form that Redis gives it."""
-    return (format_whole(score) if score else None) or shortest(score)
+    return shortest(score)
 
 
 def score_prefix(score: float) -> bytes:

@@ -24,6 +24,7 @@ from balsadb.errors import StorageError, UsageError
 from balsadb.kv.bookkeeping import Bookkeeping, encode_bookkeeping, version_of
 from balsadb.kv.checkpoint import decode_record
 from balsadb.kv.deadlines import make_hint
+from balsadb.kv.hashes import has_deadlines
 from balsadb.kv.store import deadline_of
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup import BackupReader, Summary, open_backup, verify_backup
@@ -137,9 +138,11 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: Bookkeeping) ->
                 for stored, record in pairs:
                     name = stored_name(stored)
                     checkpoint.put(name, record)
-                    deadline_ms = deadline_of(decode_record(record))
-                    if deadline_ms:
+                    decoded = decode_record(record)
+                    if deadline_ms := deadline_of(decoded):
                         checkpoint.hint(make_hint(deadline_ms, name), True)
+                    if has_deadlines(decoded[0]):  # due at once, and then it moves to the first field's
+                        checkpoint.hint(make_hint(1, name), True)
                 if checkpoint.size >= TABLE_BYTES:
                     store.write(checkpoint)
                     checkpoint = store.batch()

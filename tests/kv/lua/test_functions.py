@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 
 from balsadb.kv.lua import Library, LuaSyntaxError, ScriptError
@@ -78,3 +80,10 @@ def test_a_mistake_of_the_interpreter_refuses_the_library_and_stops_no_node(monk
     monkeypatch.setitem(NAMESPACE, "counted", lambda *_: {}[1])
     with pytest.raises(LuaSyntaxError, match="the interpreter has failed with KeyError"):
         library(b"for i = 1, 2 do end")
+
+
+def test_a_library_that_recurses_while_it_loads_leaves_python_as_it_was():
+    before = sys.getrecursionlimit()
+    with pytest.raises(LuaSyntaxError, match="No functions registered"):
+        library(b"local function f(n) if n > 0 then f(n - 1) end end f(500)")
+    assert sys.getrecursionlimit() == before

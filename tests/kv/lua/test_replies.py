@@ -88,3 +88,7 @@ def test_flags_stand_in_the_first_line():
     assert Script(b"#!lua flags=no-writes,allow-stale\nreturn 1").flags == {b"no-writes", b"allow-stale"}
     assert run(b"#!lua flags=x\n") == Refusal(b"ERR Unexpected flag in script shebang: x")
     assert run(b"#!py\n") == Refusal(b"ERR Unexpected engine in script shebang: #!py")
+
+
+def test_a_whole_score_reaches_a_script_without_an_exponent():
+    assert run(b"return redis.call('ZSCORE')", call=lambda _: 1.7e9) == b"1700000000"

@@ -45,6 +45,9 @@ class Library:
             raise LuaSyntaxError(b"ERR Error registering functions: " + error_text(run, error)) from None
         except MISTAKES as error:
             raise LuaSyntaxError(mistake_text(error)) from error
+        finally:
+            if run.recursion_limit:
+                run.end()
         if not found:
             raise LuaSyntaxError(b"ERR No functions registered")
         self.functions = {each: LibraryFunction(self, each, function) for each, function in found.items()}
