@@ -469,10 +469,10 @@ def test_a_copy_that_one_follower_is_being_sent_stays_when_another_one_needs_a_n
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
         sender.sender.send(3, 45)
-        while len(sender.replica.kept) < 2 or sender.replica.kept[3] != 50:  # noqa: ASYNC110
+        while 3 not in sender.sender._copies:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
-        assert sender.copies == ["40", "50"]
         receiver.replica.busy = 0
+        assert (sender.copies, sender.replica.kept) == (["40", "50"], {2: 40, 3: 50})
         await asyncio.gather(*sender.sender._tasks.values())
         while sender.copies != ["50"]:  # noqa: ASYNC110
             await asyncio.sleep(0.001)

@@ -150,6 +150,9 @@ async def run_process(*words: str) -> Outcome:
         if process.returncode is None:  # no request waits for it any more
             with suppress(ProcessLookupError):
                 process.kill()
+            with suppress(TimeoutError):  # one that hangs on its disk must not hold up a stop
+                async with asyncio.timeout(1):
+                    await process.communicate()
     try:
         outcome = msgspec.json.decode(said, type=Outcome)
     except msgspec.MsgspecError:
