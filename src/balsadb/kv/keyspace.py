@@ -24,7 +24,7 @@ from balsadb.kv.hashes import Hash, has_deadlines
 from balsadb.kv.history import History
 from balsadb.kv.libraries import Libraries
 from balsadb.kv.limits import CHANGE_BYTES_MAX, FIELDS_EXPIRED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
-from balsadb.kv.names import NAMED, end_of, generation_of, is_own_name, key_prefix, pages_of, quoted, unquoted
+from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, generation_of, key_prefix, pages_of, quoted, unquoted
 from balsadb.kv.observed import UNOWNED, Observed, Publication
 from balsadb.kv.pages import Collection, Leaf, Node, Page, Value, make_leaf
 from balsadb.kv.refusals import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
@@ -214,7 +214,7 @@ class Keyspace:
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, whatever it holds, or None."""
-        name = key if not self._prefix and is_own_name(key) else self.name(key)
+        name = key if not self._prefix and key < FIRST_OTHER else self.name(key)
         record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
@@ -230,7 +230,7 @@ class Keyspace:
 
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a string, or None. Raises Refused when the key holds something else."""
-        if not self._overdue and not self._prefix and is_own_name(key):
+        if not self._overdue and not self._prefix and key < FIRST_OTHER:
             value = self.records.value(key)
             self.observed.count(value is not None)
         else:
@@ -258,7 +258,7 @@ class Keyspace:
         direct = self._direct
         if (
             direct is not None
-            and is_own_name(key)
+            and key < FIRST_OTHER
             # Only a collection leaves pages behind that are to be dropped.
             and (self._plain or (not self._prefix and not isinstance(direct.value(key), Collection)))
         ):

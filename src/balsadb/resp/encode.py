@@ -37,7 +37,7 @@ def _head(size: int) -> bytes:
 def encode_reply(reply: Reply, resp3: bool) -> bytes:
     """Encode one reply for a connection that speaks RESP3, or else RESP2."""
     if type(reply) is bytes:
-        return b"".join([_head(len(reply)), reply, b"\r\n"])
+        return b"$%d\r\n%b\r\n" % (len(reply), reply)
     if reply is _OK:
         return b"+OK\r\n"
     if type(reply) is int:
