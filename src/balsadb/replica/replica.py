@@ -522,7 +522,7 @@ class Replica:
                 if effects.messages or effects.write is not None:
                     # Others and the disk get their work first: to apply entries may take a millisecond.
                     effects.again = True
-                    self._applying.handed(effects.write is not None and self._is_spare)
+                    self._applying.handed(effects.write is not None and self._may_apply_later)
                     executor.due.extend(reads.runnable(machine.applied_index))
                     break
                 executor.apply(effects, now_ms)
@@ -539,7 +539,7 @@ class Replica:
         return effects
 
     @property
-    def _is_spare(self) -> bool:
+    def _may_apply_later(self) -> bool:
         """Tell whether this is a follower none of whose clients waits for an entry to be applied."""
         return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
 
