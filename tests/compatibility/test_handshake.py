@@ -111,7 +111,7 @@ def test_messages_of_every_version_of_this_protocol_can_be_read(row):
 def test_the_numbers_of_the_page_are_those_of_the_program():
     from balsadb.kv.batch import FORMAT_VERSION as BATCH
     from balsadb.kv.bookkeeping import STATE_VERSION
-    from balsadb.kv.checkpoint import RECORDS_VERSION
+    from balsadb.kv.records import RECORDS_VERSION
     from balsadb.storage import backup, log_end, meta, records
 
     rows = [[cell.strip() for cell in line.split("|")[1:4]] for line in PAGE.splitlines() if "|" in line]

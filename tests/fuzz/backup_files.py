@@ -12,7 +12,7 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError
-from balsadb.kv.checkpoint import RECORDS_VERSION, decode_record, encode_record
+from balsadb.kv.records import RECORDS_VERSION, decode_record, encode_record
 from balsadb.storage.backup import (
     BLOCK_BYTES_MAX,
     FORMAT_VERSION,

@@ -12,8 +12,8 @@ from balsadb.kv.bookkeeping import (
     decode_bookkeeping,
     encode_bookkeeping,
 )
-from balsadb.kv.checkpoint import decode_record, encode_record
 from balsadb.kv.command_record import NOT_KEPT, Note
+from balsadb.kv.records import decode_record, encode_record
 from balsadb.kv.reply import OK, Mapping, NullArray, Refusal
 from balsadb.kv.sessions import Session, decode_session
 from balsadb.kv.users import Users

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from balsadb.errors import LocalFault
 from balsadb.kv import checkpoint as checkpoint_module
 from balsadb.kv.bookkeeping import STATE_VERSION, decode_bookkeeping, encode_bookkeeping
-from balsadb.kv.checkpoint import SLICE_KEYS, Checkpoint, decode_record, encode_record
+from balsadb.kv.checkpoint import SLICE_KEYS, Checkpoint
+from balsadb.kv.records import decode_record, encode_record
 from kv.delta_model import bookkeeping, cells
 
 NUMBERS = st.integers(0, 2**62)

@@ -8,9 +8,9 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from balsadb.errors import InvariantError
 from balsadb.kv import deadlines, delta
-from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.memory import MemoryBase
+from balsadb.kv.records import encode_record
 from kv.delta_model import DeltaModel, bookkeeping, in_memory, records, write
 
 

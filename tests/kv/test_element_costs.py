@@ -80,7 +80,7 @@ LEAVES = {"hash": 1, "list": 1, "set": 1, "sorted set": 3}
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", CHANGES)
-def test_one_changed_element_writes_a_leaf_and_the_branches_above(kind: str) -> None:
+def test_one_changed_element_writes_patches_of_a_leaf_and_of_the_branches_above(kind: str) -> None:
     written = []
     payload = encode_batch(1, 1, 2, [CHANGES[kind]])
     assert len(payload) < 300, "the log has the command and no more"
@@ -92,7 +92,9 @@ def test_one_changed_element_writes_a_leaf_and_the_branches_above(kind: str) -> 
         # The key's own record, and on each of two levels a page, which may have been split.
         assert len(batch.changes) <= 1 + 2 * 2 * LEAVES[kind]
         assert all(len(data or b"") <= NODE_BYTES for _, data in batch.changes)
-    assert written[1] <= 2 * written[0]
+    assert written[1] <= written[0] + NODE_BYTES // 8, (
+        "no more than a longer root, and the counts of branches"
+    )
 
 
 @pytest.mark.slow

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from balsadb.kv.bookkeeping import encode_bookkeeping
-from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.memory import MemoryBase
+from balsadb.kv.records import encode_record
 from kv.delta_model import bookkeeping
 
 

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from balsadb.kv.checkpoint import decode_record, encode_record
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.pages import HASH, LIST, Branch, Collection, Leaf
+from balsadb.kv.records import decode_record, encode_record
 from balsadb.kv.tree import ABSENT, BRANCH_ITEMS, LEAF_ITEMS, Tree
 
 KEY = b"key"

@@ -10,7 +10,7 @@ import msgspec
 
 from balsadb.kv.batch import encode_batch
 from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping, encode_bookkeeping
-from balsadb.kv.checkpoint import encode_record
+from balsadb.kv.records import encode_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.ready import LogStart, WriteBatch

@@ -10,8 +10,8 @@ from google_crc32c import extend, value
 from state_kit import CLUSTER, RECORDS, bookkeeping, make_state
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.records import encode_record
 from balsadb.storage import backup
 from balsadb.storage.backup import BackupReader, verify_backup, write_backup
 from balsadb.storage.state import StateStore

@@ -7,11 +7,11 @@ from state_kit import CLUSTER_TEXT, RECORDS, bookkeeping, fingerprint, make_stat
 
 from balsadb.errors import BalsaError, DataError, StorageError, UsageError
 from balsadb.kv.bookkeeping import encode_bookkeeping
-from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.lua import Library
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.pages import HASH, Collection, make_leaf
+from balsadb.kv.records import encode_record
 from balsadb.kv.sessions import Session
 from balsadb.kv.users import Users
 from balsadb.storage.backup import verify_backup, write_backup

@@ -18,10 +18,10 @@ from rocksdict import WriteBatch
 from balsadb.errors import DataError, StorageError
 from balsadb.kv import deadlines, delta
 from balsadb.kv.bookkeeping import decode_bookkeeping, encode_bookkeeping
-from balsadb.kv.checkpoint import encode_record
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
 from balsadb.kv.names import key_prefix, page_name, quoted
+from balsadb.kv.records import encode_record
 from balsadb.storage import state as state_module
 from balsadb.storage.checkpoint_batch import RECORD
 from balsadb.storage.files import OsFiles

@@ -10,7 +10,7 @@ from balsadb.errors import LocalFault
 from balsadb.kv.lua import Kept
 from balsadb.messagepack import Decoder
 
-STATE_VERSION: Final = 5
+STATE_VERSION: Final = 6
 """Newest version of everything in a checkpoint. One that is not known stops the node with a sentence."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
 """The same where the members have not agreed on `features.TYPES` yet; older nodes can read that."""

@@ -32,7 +32,8 @@ class Cell:
         """0 for a key that does not expire."""
         self.epoch = epoch
         """Of which checkpoint it is, counted by the store; 0 when it was read from the base. Of an earlier
-        one than the next it must never change: a frozen checkpoint holds it, or it is on disk already."""
+        one than the next it must never change: a frozen checkpoint holds it, or it is on disk already. Only
+        its page goes on into a new cell, and leaves here what the checkpoint needs (`Page.seal`)."""
 
     def record(self) -> Record:
         """Return what is here now."""

@@ -13,25 +13,20 @@ A checkpoint is built in slices, so that clients don't wait for the sorting of t
 
 from __future__ import annotations
 
-import struct
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from typing import Final, Protocol
 
-from balsadb.errors import LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, encode_bookkeeping
 from balsadb.kv.cell import Cell
 from balsadb.kv.layers import Layer
-from balsadb.kv.names import Range
-from balsadb.kv.pages import Page, decode_page
+from balsadb.kv.names import Range, is_page, patch_name
+from balsadb.kv.pages import Page
+from balsadb.kv.records import encode_record
 from balsadb.kv.sessions import Session
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.store import Record
 
-RECORDS_VERSION: Final = 3
-"""Newest version of the records alone, which is all that a backup takes of a state."""
-RECORDS_VERSION_WITHOUT_TYPES: Final = 2
-"""The same where the members have not agreed on `features.TYPES` yet."""
 SLICE_KEYS: Final = 256
 """Keys that one slice of the work handles: well below a millisecond."""
 PASSED_KEYS: Final = 16 * SLICE_KEYS
@@ -39,53 +34,6 @@ PASSED_KEYS: Final = 16 * SLICE_KEYS
 
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """The same for sessions, in bytes, because each of them may have a window full of replies."""
-
-_REVISION: Final = struct.Struct("<QI")
-_EXPIRES: Final = 1 << 31
-"""Set in a record's position when a deadline follows; no entry has that many commands."""
-_PAGE: Final = 1 << 30
-"""Set in it when the value is a page (`kv.pages`) and not a string."""
-_DEADLINE: Final = struct.Struct("<Q")
-_NUMBER_MAX: Final = 2**63 - 1
-"""No log gets that long, and no command sets a later deadline."""
-
-
-def encode_record(record: Record) -> bytes:
-    """Return a record as it stands in a checkpoint: revision, deadline if there is one, value."""
-    value, position = record[0], record[2]
-    if isinstance(value, Page):
-        value, position = value.encode(), position | _PAGE
-    if len(record) == 3:
-        return _REVISION.pack(record[1], position) + value
-    return _REVISION.pack(record[1], position | _EXPIRES) + _DEADLINE.pack(record[3]) + value
-
-
-def decode_record(data: bytes) -> Record:
-    """Return the record of `encode_record`. Raises LocalFault when it can't be one."""
-    if len(data) < _REVISION.size:
-        raise LocalFault(f"a record of {len(data)} bytes has no revision")
-    index, position = _REVISION.unpack_from(data)
-    if index > _NUMBER_MAX:
-        raise LocalFault(f"a record is of entry {index}")
-    if position < _PAGE:
-        return data[_REVISION.size :], index, position
-    place = position & (_PAGE - 1)
-    if not position & _EXPIRES:
-        return decode_page(data[_REVISION.size :]), index, place
-    value = _REVISION.size + _DEADLINE.size
-    if len(data) < value:
-        raise LocalFault(f"a record of {len(data)} bytes has no deadline")
-    (deadline,) = _DEADLINE.unpack_from(data, _REVISION.size)
-    if deadline > _NUMBER_MAX:
-        raise LocalFault(f"a record has the deadline {deadline}")
-    return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
-
-
-def decode_deadline(data: bytes) -> int:
-    """Return the deadline of an encoded record or 0, without the work of decoding its value."""
-    if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
-        return 0
-    return deadline_of(decode_record(data))
 
 
 class Batch(Protocol):
@@ -139,7 +87,7 @@ class Base(Protocol):
         """Return keys from `start` on, in their order, each with its deadline or 0, and where to go on.
 
         At most `count` keys, and fewer when their values are large; None when there are no more.
-        May be called from a worker thread.
+        Patches are among them. May be called from a worker thread.
         """
 
     def last_key(self, end: bytes) -> bytes | None:
@@ -161,6 +109,7 @@ class Checkpoint:
         "changes",
         "cleared",
         "dropped",
+        "held_bytes",
         "hints",
         "layer",
         "sessions",
@@ -189,6 +138,8 @@ class Checkpoint:
         """Keys that were set and counted as new without a look whether they were there."""
         self.size = size
         """Bytes of keys and values that were written. An overwritten value counts, too, until it is built."""
+        self.held_bytes = 0
+        """Memory of its pages beyond `size`, until it is written."""
         self.hints = hints or {}
         """Hints that were set (True) and dropped (False)."""
         self.cleared = cleared
@@ -206,7 +157,7 @@ class Checkpoint:
         return self.bookkeeping.index
 
     def build(self, batch: Batch) -> Iterator[None]:
-        """Fill a batch, slice by slice; all keys must be counted before (`DeltaStore.count`)."""
+        """Fill a batch, slice by slice, once; all keys must be counted before (`DeltaStore.count`)."""
         if self.cleared:
             batch.clear()
         changes = self.changes
@@ -218,9 +169,11 @@ class Checkpoint:
                 size += len(key)
                 if cell is None:
                     batch.remove(key)
+                    if is_page(key):
+                        batch.remove(patch_name(key))
                 else:
                     size += len(cell.value)
-                    batch.put(key, encode_record(cell.record()))
+                    _put(batch, key, cell)
         self.size = size
         yield
         batch.bookkeeping(encode_bookkeeping(self.bookkeeping))
@@ -246,6 +199,19 @@ class Checkpoint:
                 data = session.encode()
                 batch.put_session(id, data)
                 size += len(data)
+
+
+def _put(batch: Batch, name: bytes, cell: Cell) -> None:
+    """Write a record, or its patch."""
+    value = cell.value
+    if not isinstance(value, Page):
+        batch.put(name, encode_record(cell.record()))
+        return
+    sealed = value.seal()
+    if sealed.is_patch:
+        batch.put(patch_name(name), encode_record((sealed.data, cell.index, cell.position)))
+    else:
+        batch.put(name, encode_record((sealed, cell.index, cell.position, cell.deadline_ms)))
 
 
 def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:

@@ -70,6 +70,10 @@ DISCARDED_FACTOR: Final = 4
 record is in a part, and in one or two groups."""
 CHANGES_ABOUT: Final = 100_000
 """Records that are in memory although there is no room, because they are not on disk."""
+PATCHED_SHARE_BYTES: Final = 256 * 1024 * 1024
+PATCHED_SHARE_MAX: Final = 16
+"""A page of which only the patch is written stays in memory until then, all of it. So it counts in full
+towards the next checkpoint; but with n times this much memory only by the n-th part, up to this one."""
 _PART_SHIFT: Final = 24
 """A dict finds its places by the lower bits of a hash; those above choose the part."""
 
@@ -83,6 +87,7 @@ class DeltaStore(Records):
         `presence` may know keys that are on disk and not in memory; by default a few of them.
         """
         self._cache_bytes_max = cache_bytes_max
+        self._patched_share = max(1, min(PATCHED_SHARE_MAX, cache_bytes_max // PATCHED_SHARE_BYTES))
         self._present = presence or Presence(int(cache_bytes_max * PRESENCE_SHARE))
         """Keys that are in the base, of those not in memory. Says nothing about the others, and so a key that
         is set is marked at once."""
@@ -124,6 +129,10 @@ class DeltaStore(Records):
         self._blind: set[bytes] = set()
         self.changed_bytes = 0
         """Bytes of keys and values written since the newest checkpoint."""
+        self._held_bytes = 0
+        """Memory of the pages among them that is not counted there."""
+        self._frozen_held_bytes = 0
+        """The same of all checkpoints that are not written."""
         self.checkpoints: deque[Checkpoint] = deque()
         """Frozen and not yet written, oldest first."""
         self._cached: deque[tuple[dict[bytes, Cell | None], int, bool]] = deque()
@@ -220,24 +229,27 @@ class DeltaStore(Records):
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return the page of a record that is there, to be changed in place by the command at a position.
 
-        It is a copy when a checkpoint or the disk has it as it is.
+        A checkpoint that is not written yet gets it encoded first.
         """
         cell = self._part(name).get(name, _MISSING)
-        if cell is not None and cell.epoch == self._epoch:
-            value, deadline_ms = cell.value, cell.deadline_ms
+        if cell is _MISSING:
+            record = self._fetch(name)
+            cell = None if record is None else _cell_of(record)
+        page = None if cell is None else cell.value
+        if cell is None or not isinstance(page, Page):
+            raise InvariantError(f"no page {name!r} to be changed")
+        if cell.epoch == self._epoch:
             cell.index, cell.position = index, position
             self.changed_bytes += CHANGE_BYTES
-        else:
-            record = self.get(name)
-            if record is None:
-                raise InvariantError(f"no page {name!r} to be changed")
-            value, deadline_ms = record[0], deadline_of(record)
-        if not isinstance(value, Page):
-            raise InvariantError(f"{name!r} is to be changed as a page and is a string")
-        if cell is None or cell.epoch != self._epoch:
-            value = value.copy()
-            self.write(name, value, index, position, deadline_ms)
-        return value
+            return page
+        if cell.epoch >= self._epoch - len(self.checkpoints):
+            cell.value = page.seal()
+        self.write(name, page, index, position, cell.deadline_ms)
+        if page.patchable:
+            held = page.size - page.size // self._patched_share
+            self.changed_bytes -= held
+            self._held_bytes += held
+        return page
 
     def drop(self, ranges: list[Range], count: int) -> None:
         """Take away all `count` records in ranges of names that are no longer used.
@@ -396,7 +408,7 @@ class DeltaStore(Records):
         return record
 
     def _remember(self, key: bytes, record: Record | None) -> None:
-        cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)
+        cell = None if record is None else _cell_of(record)
         self._part(key)[key] = self._read[key] = cell
         self._resident_keys += 1
         self._read_bytes += len(key) + (0 if record is None else len(record[0])) + RECORD_MEMORY_BYTES
@@ -427,6 +439,8 @@ class DeltaStore(Records):
         self._unmarked = self.complete or self.catching_up
         self._changes, self._blind, self.changed_bytes, self.cleared = {}, set(), 0, False
         checkpoint.layer, self._layer = self._layer, Layer(self._changes)
+        checkpoint.held_bytes, self._held_bytes = self._held_bytes, 0
+        self._frozen_held_bytes += checkpoint.held_bytes
         self._dropped = []
         self._epoch += 1
         self.checkpoints.append(checkpoint)
@@ -468,6 +482,7 @@ class DeltaStore(Records):
         if not self.checkpoints or self.checkpoints[0] is not checkpoint:
             raise InvariantError(f"the checkpoint at {checkpoint.index} is written and is not the oldest")
         self.checkpoints.popleft()
+        self._frozen_held_bytes -= checkpoint.held_bytes
         self.deadlines.written()
         self._clears -= checkpoint.cleared
         if self._clears:
@@ -488,7 +503,8 @@ class DeltaStore(Records):
 
     @property
     def _crowded(self) -> bool:
-        return self._cached_bytes > self._cache_bytes_max
+        held = self._held_bytes + self._frozen_held_bytes
+        return self._cached_bytes > 0 and self._cached_bytes + held > self._cache_bytes_max
 
     @property
     def _wasteful(self) -> bool:
@@ -564,6 +580,11 @@ class DeltaStore(Records):
                 elif self._leaving_unmarked:
                     present.add(key)
         self.forgotten += lately
+
+
+def _cell_of(record: Record) -> Cell:
+    """Return the cell of a record that was read from the base."""
+    return Cell(record[0], record[1], record[2], deadline_of(record), 0)
 
 
 def _new_part() -> dict[bytes, Cell | None]:

@@ -478,7 +478,13 @@ class Keyspace:
 
     def write_page(self, name: bytes, page: Page) -> None:
         """Set a page of a collection's tree."""
+        page.patchable = False  # it may be the copy of one with another name
         self.records.put(name, (page, self.index, self.position))
+
+    def count_whole(self, page: Page) -> None:
+        """Note that the next checkpoint has to write all of a page, and not a patch."""
+        if self._direct is not None:
+            self._direct.changed_bytes += page.size
 
     def bear(self) -> int:
         """Return a number for a collection that gets its first page."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from heapq import nsmallest
 
-from balsadb.kv.checkpoint import decode_record
 from balsadb.kv.names import Range
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.patches import read_records, whole_records
+from balsadb.kv.records import decode_deadline, decode_record
+from balsadb.kv.store import Record
 
 
 class MemoryBatch:
@@ -68,12 +69,14 @@ class MemoryBase:
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
-        found = self.records.get(key)
-        return None if found is None else decode_record(found)
+        return self.get_many([key])[0]
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the records of keys, in their order."""
-        return [self.get(key) for key in keys]
+        return read_records(keys, self._find)
+
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [self.records.get(key) for key in keys]
 
     def count_present(self, keys: Sequence[bytes]) -> int:
         """Return how many of the keys are there."""
@@ -81,13 +84,13 @@ class MemoryBase:
 
     def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in the order of their keys' bytes."""
-        for key in sorted(self.records):
-            yield key, decode_record(self.records[key])
+        for key, data in whole_records(sorted(self.records.items())):
+            yield key, decode_record(data)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return up to `count` keys from `start` on, each with its deadline or 0, and where to go on."""
         keys = nsmallest(count + 1, (key for key in self.records if key >= start))
-        found = [(key, deadline_of(decode_record(self.records[key]))) for key in keys[:count]]
+        found = [(key, decode_deadline(self.records[key])) for key in keys[:count]]
         return found, keys[count] if len(keys) > count else None
 
     def last_key(self, end: bytes) -> bytes | None:

@@ -3,6 +3,7 @@
     K                      a key of the first generation; FF 00 K where K begins with FF
     FF 01 g k K            a key of generation g
     FF 01 g p b n          page n of the collection that was born as number b, in generation g
+    FF 01 g p b n +        its patch, on disk alone (`kv.patches`)
 
 A *generation* is the content of a database from one FLUSHDB to the next. Each of the databases has one, and
 SWAPDB exchanges two. So all keys of a database go at once, in constant time, however many there are: their
@@ -29,6 +30,9 @@ _NUMBER: Final = struct.Struct(">Q")
 _PAGE_NAME: Final = struct.Struct(">2sQcQQ")
 _KEY: Final = b"k"
 _PAGE: Final = b"p"
+_PATCH: Final = b"+"
+_PAGE_NAME_BYTES: Final = _PAGE_NAME.size
+_KIND_AT: Final = len(NAMED) + _GENERATION.size
 
 Range: TypeAlias = tuple[bytes, bytes]
 """Names from the first one up to the second, without it."""
@@ -46,6 +50,21 @@ def _page_prefix(generation: int, birth: int) -> bytes:
 def page_name(generation: int, birth: int, number: int) -> bytes:
     """Return the name of a page."""
     return _PAGE_NAME.pack(NAMED, generation, _PAGE, birth, number)
+
+
+def is_page(name: bytes) -> bool:
+    """Tell whether a name is that of a page."""
+    return len(name) == _PAGE_NAME_BYTES and name[_KIND_AT] == _PAGE[0] and name.startswith(NAMED)
+
+
+def patch_name(page: bytes) -> bytes:
+    """Return the name of a page's patch, which sorts right behind its own."""
+    return page + _PATCH
+
+
+def is_patch(name: bytes) -> bool:
+    """Tell whether a name is that of a patch."""
+    return len(name) == _PAGE_NAME_BYTES + 1 and is_page(name[:-1])
 
 
 def followed(generation: int, prefix: bytes) -> bytes:
@@ -102,7 +121,7 @@ def generation_of(name: bytes) -> int:
 
 def birth_of(name: bytes) -> int:
     """Return as which number the collection of a page was born."""
-    return int(_NUMBER.unpack_from(name, len(NAMED) + _GENERATION.size + len(_PAGE))[0])
+    return int(_NUMBER.unpack_from(name, _KIND_AT + len(_PAGE))[0])
 
 
 def is_within(name: bytes, ranges: list[Range]) -> bool:

@@ -2,7 +2,8 @@
 
 A small collection is one object in the record of its key. Of a larger one that object holds the root of each
 tree, and the nodes below are *pages*: records of their own (`names.page_name`). In memory all of them stay
-objects, which are changed in place; a checkpoint encodes those that changed since the one before.
+objects, which are changed in place; a checkpoint encodes those that changed since the one before, or only
+their changes (`kv.patches`).
 
     Collection   kind, where its pages are, one root for each tree
     Leaf         items in their order: keys, and values beside them
@@ -22,6 +23,12 @@ ITEM_BYTES: Final = 64
 PAGE_BYTES: Final = 256
 """The same for a page without items."""
 
+PATCH_SHARE: Final = 8
+"""A leaf is written whole when its patch would have more than this part of its size. Each checkpoint writes
+all of the patch again, so with about this part the sum of both is smallest."""
+EDIT_BYTES: Final = 16
+"""What an edit counts for in that besides its bytes: to read a leaf is to make all its edits again."""
+
 HASH: Final = 1
 LIST: Final = 2
 SET: Final = 3
@@ -29,18 +36,28 @@ SORTED_SET: Final = 4
 STREAM: Final = 5
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
+_INSERT: Final = 0
+_REPLACE: Final = 1
+_DELETE: Final = 2
+_ARRAY: Final = b"\xdc"
+"""Begins an array of MessagePack; two bytes say how many items follow."""
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder()
+_COUNTS: Final = msgspec.msgpack.Decoder(list[int])
+_UNREADABLE: Final = msgspec.MsgspecError, ValueError, TypeError, LookupError, OverflowError, RecursionError
 
 
 class Page:
     """A value of a record that is not a string. Only code that got it from `own` may change it."""
 
-    __slots__ = ("size",)
+    __slots__ = ("patchable", "size")
 
     def __init__(self) -> None:
         self.size = PAGE_BYTES
         """About how many bytes it takes in memory; all replicas agree on it."""
+        self.patchable = False
+        """True when the disk has it whole under its name, and `patch` tells all changes since. No part of the
+        state."""
 
     def __len__(self) -> int:
         """Return `size`, so that records of strings and of pages are measured alike."""
@@ -57,6 +74,40 @@ class Page:
     def encode(self) -> bytes:
         """Return the page as it stands on disk."""
         return _ENCODER.encode(self.plain())
+
+    def begin_patch(self) -> None:
+        """Note that the disk has it as it is."""
+
+    def patch(self) -> bytes:
+        """Return the changes of a page that is `patchable`."""
+        raise NotImplementedError
+
+    def seal(self) -> Sealed:
+        """Return what a checkpoint must write for it; the page may change again then."""
+        if self.patchable:
+            return Sealed(self.patch(), True, self.size)
+        self.begin_patch()
+        return Sealed(self.encode(), False, self.size)
+
+
+class Sealed(Page):
+    """A page or its patch, encoded for a checkpoint."""
+
+    __slots__ = ("data", "is_patch")
+
+    def __init__(self, data: bytes, is_patch: bool, size: int) -> None:
+        self.data = data
+        self.is_patch = is_patch
+        self.size = size
+        self.patchable = False
+
+    def encode(self) -> bytes:
+        """Return what was encoded."""
+        return self.data
+
+    def seal(self) -> Sealed:
+        """Return itself."""
+        return self
 
 
 Value: TypeAlias = bytes | Page
@@ -79,16 +130,23 @@ def weight(value: Any) -> int:
 class Leaf(Page):
     """Items in their order. A list has no keys, a set has no values."""
 
-    __slots__ = ("keys", "values")
+    __slots__ = ("_edits", "_patch", "keys", "values")
 
     def __init__(self, keys: list[bytes], values: list[Any], size: int) -> None:
         self.keys = keys
         self.values = values
         self.size = size
+        self.patchable = False
+        self._patch = b""
+        """Its edits, encoded one by one,"""
+        self._edits = 0
+        """and how many they are."""
 
     def copy(self) -> Leaf:
         """Return a leaf that can be changed while this one stays."""
-        return Leaf(self.keys.copy(), self.values.copy(), self.size)
+        copy = Leaf(self.keys.copy(), self.values.copy(), self.size)
+        copy.patchable, copy._patch, copy._edits = self.patchable, self._patch, self._edits
+        return copy
 
     def plain(self) -> list[Any]:
         """Return what `encode` writes."""
@@ -99,8 +157,71 @@ class Leaf(Page):
         """How many items it has."""
         return len(self.keys) or len(self.values)
 
+    def insert(self, at: int, key: bytes | None, value: Any) -> None:
+        """Insert an item. None stands for no key, or no value."""
+        size = ITEM_BYTES
+        if key is not None:
+            self.keys.insert(at, key)
+            size += len(key)
+        if value is not None:
+            self.values.insert(at, value)
+            size += weight(value)
+        self.size += size
+        if self.patchable:
+            self._note([_INSERT, at, key, value], size - ITEM_BYTES)
 
-def weight_of_items(keys: list[bytes], values: list[Any]) -> int:
+    def replace(self, at: int, value: Any) -> Any:
+        """Set the value of an item; return the former one."""
+        former, self.values[at] = self.values[at], value
+        size = weight(value)
+        self.size += size - weight(former)
+        if self.patchable:
+            self._note([_REPLACE, at, value], size)
+        return former
+
+    def delete(self, at: int, count: int) -> None:
+        """Take items away."""
+        if count == 1:
+            self.size -= ITEM_BYTES + (len(self.keys.pop(at)) if self.keys else 0)
+            self.size -= weight(self.values.pop(at)) if self.values else 0
+        else:
+            self.size -= _weight_of_items(self.keys[at : at + count], self.values[at : at + count])
+            del self.keys[at : at + count], self.values[at : at + count]
+        if self.patchable:
+            self._note([_DELETE, at, count], 0)
+
+    def _note(self, edit: list[Any], size: int) -> None:
+        self._edits += 1
+        if len(self._patch) + size + EDIT_BYTES * self._edits > self.size // PATCH_SHARE:
+            self.patchable, self._patch = False, b""
+        else:
+            self._patch += _ENCODER.encode(edit)
+
+    def begin_patch(self) -> None:
+        """Note that the disk has it as it is."""
+        self.patchable, self._patch, self._edits = True, b"", 0
+
+    def patch(self) -> bytes:
+        """Return its edits."""
+        return _ARRAY + self._edits.to_bytes(2, "big") + self._patch
+
+    def take_patch(self, patch: bytes) -> None:
+        """Make the edits that `patch` has returned."""
+        edits = _DECODER.decode(patch)
+        self.patchable = False
+        for edit in edits:
+            if edit[0] == _INSERT:
+                self.insert(edit[1], edit[2], edit[3])
+            elif edit[0] == _REPLACE:
+                self.replace(edit[1], edit[2])
+            elif edit[0] == _DELETE:
+                self.delete(edit[1], edit[2])
+            else:
+                raise ValueError(f"{edit[0]!r} is no kind of edit")
+        self.patchable, self._patch, self._edits = True, patch[len(_ARRAY) + 2 :], len(edits)
+
+
+def _weight_of_items(keys: list[bytes], values: list[Any]) -> int:
     """Return the bytes that items of a leaf take in memory."""
     size = ITEM_BYTES * (len(keys) or len(values)) + sum(len(key) for key in keys)
     return size + sum(len(value) if type(value) is bytes else weight(value) for value in values)
@@ -108,7 +229,7 @@ def weight_of_items(keys: list[bytes], values: list[Any]) -> int:
 
 def make_leaf(keys: list[bytes], values: list[Any]) -> Leaf:
     """Return a leaf of items, measured."""
-    return Leaf(keys, values, PAGE_BYTES + weight_of_items(keys, values))
+    return Leaf(keys, values, PAGE_BYTES + _weight_of_items(keys, values))
 
 
 class Branch(Page):
@@ -122,6 +243,7 @@ class Branch(Page):
         """No item of a child sorts before its first; empty in the tree of a list."""
         self.counts = counts
         self.size = size
+        self.patchable = False
         self.names: list[bytes] = []
         """Of the children's pages, as far as they were needed. No part of the state; copies share it."""
         self.generation = self.birth = 0
@@ -131,6 +253,7 @@ class Branch(Page):
         """Return a branch that can be changed while this one stays."""
         copy = Branch(self.numbers.copy(), self.firsts.copy(), self.counts.copy(), self.size)
         copy.names, copy.generation, copy.birth = self.names, self.generation, self.birth
+        copy.patchable = self.patchable
         return copy
 
     def plain(self) -> list[Any]:
@@ -141,6 +264,20 @@ class Branch(Page):
     def count(self) -> int:
         """How many items are below it."""
         return sum(count for count in self.counts)
+
+    def begin_patch(self) -> None:
+        """Note that the disk has it as it is. It stays `patchable` as long as it has the same children."""
+        self.patchable = True
+
+    def patch(self) -> bytes:
+        """Return its counts."""
+        return _ENCODER.encode(self.counts)
+
+    def take_patch(self, patch: bytes) -> None:
+        """Take the counts that `patch` has returned."""
+        self.counts = _COUNTS.decode(patch)
+        if len(self.counts) != len(self.numbers):
+            raise ValueError(f"{len(self.counts)} counts for {len(self.numbers)} children")
 
 
 def make_branch(numbers: list[int], firsts: list[bytes], counts: list[int]) -> Branch:
@@ -170,6 +307,7 @@ class Collection(Page):
         self.extra: list[Any] = []
         """What the kind keeps besides its items."""
         self.size = size
+        self.patchable = False
         if not size:
             self.measure()
 
@@ -199,9 +337,23 @@ class Collection(Page):
 def decode_page(data: bytes) -> Page:
     """Return the page of `Page.encode`. Raises LocalFault for anything else."""
     try:
-        return _page(_DECODER.decode(data))
-    except (msgspec.MsgspecError, ValueError, TypeError, IndexError, RecursionError) as error:
+        page = _page(_DECODER.decode(data))
+    except _UNREADABLE as error:
         raise LocalFault(f"a page of a collection can't be read: {error}") from error
+    page.begin_patch()
+    return page
+
+
+def apply_patch(page: Value, patch: Value) -> Page:
+    """Change a page that was just decoded by its patch, and return it. Raises LocalFault when they don't
+    fit."""
+    if not isinstance(page, (Leaf, Branch)) or not isinstance(patch, bytes):
+        raise LocalFault("a record that is no page of a collection has a patch")
+    try:
+        page.take_patch(patch)
+    except _UNREADABLE as error:
+        raise LocalFault(f"the patch of a page of a collection can't be read: {error}") from error
+    return page
 
 
 def _page(plain: list[Any]) -> Page:

@@ -28,15 +28,13 @@ from balsadb.kv.pages import (
     Page,
     make_branch,
     make_leaf,
-    weight,
-    weight_of_items,
 )
 
 if TYPE_CHECKING:
     from balsadb.kv.keyspace import Keyspace
 
 LEAF_ITEMS: Final = 64
-"""Items of a leaf. Each change of one writes the whole leaf in the next checkpoint."""
+"""Items of a leaf."""
 BRANCH_ITEMS: Final = 128
 """Children of a branch."""
 NODE_BYTES: Final = 8 * 1024
@@ -50,7 +48,7 @@ class _Absent:
 
 
 ABSENT: Final = _Absent()
-"""What a tree answers where there is no such item; None is a value."""
+"""What a tree answers where there is no such item; a member of a set has the value None."""
 
 # An imported name is looked up each time, compiled or not.
 _left: Final = bisect_left
@@ -194,7 +192,7 @@ class Tree:
         at = _left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
-        self._insert(path, name, at, key, ABSENT)
+        self._insert(path, name, at, key, None)
         return True
 
     def pop(self, key: bytes) -> Any:
@@ -260,42 +258,31 @@ class Tree:
         return path, name, node, position
 
     def _insert(self, path: _Path, name: bytes, at: int, key: bytes | None, value: Any) -> None:
-        """Insert an item into a leaf. None stands for no key, ABSENT for no value."""
-        leaf = self._own(name)
-        assert isinstance(leaf, Leaf)
-        size = ITEM_BYTES
-        if key is not None:
-            leaf.keys.insert(at, key)
-            size += len(key)
-        if value is not ABSENT:
-            leaf.values.insert(at, value)
-            size += weight(value)
-        self._grow(name, leaf, size)
+        """Insert an item into a leaf. None stands for no key, or no value."""
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        leaf.insert(at, key, value)
+        self._edited(name, leaf, size, patchable)
         for parent, place in path:
             self._own_branch(parent).counts[place] += 1
         if leaf.count > LEAF_ITEMS or leaf.size > NODE_BYTES:
             self._split(path, name, at)
 
     def _replace(self, path: _Path, name: bytes, at: int, value: Any) -> Any:
-        leaf = self._own(name)
-        assert isinstance(leaf, Leaf)
-        former, leaf.values[at] = leaf.values[at], value
-        self._grow(name, leaf, weight(value) - weight(former))
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        former = leaf.replace(at, value)
+        self._edited(name, leaf, size, patchable)
         if leaf.size > NODE_BYTES:
             self._split(path, name, leaf.count // 2)
         return former
 
     def _cut_out(self, path: _Path, name: bytes, at: int, count: int) -> None:
         """Take some items out of a leaf, and the nodes that are empty then."""
-        leaf = self._own(name)
-        assert isinstance(leaf, Leaf)
-        if count == 1:
-            size = ITEM_BYTES + (len(leaf.keys.pop(at)) if leaf.keys else 0)
-            size += weight(leaf.values.pop(at)) if leaf.values else 0
-        else:
-            size = weight_of_items(leaf.keys[at : at + count], leaf.values[at : at + count])
-            del leaf.keys[at : at + count], leaf.values[at : at + count]
-        self._grow(name, leaf, -size)
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        leaf.delete(at, count)
+        self._edited(name, leaf, size, patchable)
         for parent, place in path:
             self._own_branch(parent).counts[place] -= count
         if not leaf.count and path:
@@ -307,6 +294,7 @@ class Tree:
             self._drop(name)
             name, place = path.pop()
             branch = self._own_branch(name)
+            branch.patchable = False
             first = branch.firsts[place] if branch.firsts else b""
             del branch.numbers[place], branch.counts[place], branch.firsts[place : place + 1]
             branch.names = branch.names[:place] + branch.names[place + 1 :]
@@ -348,6 +336,7 @@ class Tree:
             self._space.write_page(name, left)
             name, place = path.pop()
             branch = self._own_branch(name)
+            branch.patchable = False
             at = place + 1
             branch.numbers.insert(at, self._add(right))
             branch.names = [*branch.names[:at], b"", *branch.names[at:]] if branch.names else []
@@ -388,10 +377,22 @@ class Tree:
         assert isinstance(node, (Leaf, Branch))
         return node
 
+    def _own_leaf(self, name: bytes) -> Leaf:
+        node = self._own(name)
+        assert isinstance(node, Leaf)
+        return node
+
     def _own_branch(self, name: bytes) -> Branch:
         node = self._own(name)
         assert isinstance(node, Branch)
         return node
+
+    def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
+        """Note that a leaf has changed, which had a size, and was `patchable` or not."""
+        if not name:
+            self._collection.size += leaf.size - size
+        elif patchable and not leaf.patchable:
+            self._space.count_whole(leaf)
 
     def _grow(self, name: bytes, node: Page, size: int) -> None:
         node.size += size
@@ -401,6 +402,7 @@ class Tree:
     def _set_root(self, node: Node) -> None:
         self._collection.size += node.size - self._collection.roots[self._which].size
         self._collection.roots[self._which] = node
+        node.patchable = False
 
     def _add(self, node: Node) -> int:
         """Give a new page to a node; return its number."""

@@ -24,9 +24,9 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
-from balsadb.kv.checkpoint import RECORDS_VERSION, RECORDS_VERSION_WITHOUT_TYPES, decode_record
 from balsadb.kv.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.lua import Kept
+from balsadb.kv.records import RECORDS_VERSION, RECORDS_VERSION_WITHOUT_TYPES, decode_record
 from balsadb.messagepack import Decoder
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
@@ -64,7 +64,7 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a backup is of."""
 
     state_version: int
-    """Version of the records (`kv.checkpoint`)."""
+    """Version of the records (`kv.records`)."""
     cluster_id: bytes
     """The cluster that it was taken from; a restore makes a new one (rule M4)."""
     index: Index

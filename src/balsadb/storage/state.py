@@ -35,7 +35,9 @@ from rocksdict import (
 
 from balsadb.errors import DataError, LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, decode_bookkeeping
-from balsadb.kv.checkpoint import decode_deadline, decode_record
+from balsadb.kv.names import is_page
+from balsadb.kv.patches import read_records, whole_records
+from balsadb.kv.records import decode_deadline, decode_record
 from balsadb.kv.store import Record
 from balsadb.raft.types import Index
 from balsadb.storage.checkpoint_batch import (
@@ -173,12 +175,14 @@ class StateStore:
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
+        if is_page(key):
+            return self.get_many([key])[0]
         data = self._do("read", lambda: self._database.get(stored_key(key)))
         return None if data is None else decode_record(data)
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the records of keys, in their order. Other threads run meanwhile (rule R5)."""
-        return [None if data is None else decode_record(data) for data in self._find(keys)]
+        return read_records(keys, self._find)
 
     def count_present(self, keys: Sequence[bytes]) -> int:
         """Return how many of the keys are there."""
@@ -191,8 +195,11 @@ class StateStore:
 
     def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in the order of their keys' bytes, as of the beginning."""
-        for key, value in self._range(RECORD, RECORDS_END):
-            yield stored_name(key), decode_record(value)
+        for name, data in self._records():
+            yield name, decode_record(data)
+
+    def _records(self) -> Iterator[tuple[bytes, bytes]]:
+        return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all sessions, encoded, by their ids."""
@@ -256,11 +263,11 @@ class StateStore:
         return found
 
     def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all records as they stand on disk, in the order of the keys' bytes.
+        """Yield all records encoded and by their keys on disk, in the order of those.
 
         Only those: sessions and bookkeeping belong to this cluster and not to one made of a copy (rule M4).
         """
-        return self._range(RECORD, RECORDS_END)
+        return ((stored_key(name), data) for name, data in self._records())
 
     # ------------------------------------------------------------------- checkpoints
 

@@ -7,7 +7,37 @@ COLLECTIONS = (
         "a page that a checkpoint holds changes under it",
         "C1",
         "kv/test_tree.py::test_frozen_pages_never_change",
-        ("kv.delta:DeltaStore.own", "value = value.copy()", "pass"),
+        ("kv.delta:DeltaStore.own", "cell.value = page.seal()", "pass"),
+    ),
+    scripted(
+        "a patch counts although its page was written later",
+        "C1",
+        "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
+        ("kv.patches:_patched", "patch[1] <= record[1]", "False"),
+    ),
+    scripted(
+        "a copy of a page is written as a patch of nothing",
+        "C1",
+        "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
+        ("kv.keyspace:Keyspace.write_page", "page.patchable = False", "pass"),
+    ),
+    scripted(
+        "a patch loses the edits from before a start",
+        "C1",
+        "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
+        ("kv.pages:Leaf.take_patch", "patch[len(_ARRAY) + 2 :], len(edits)", 'b"", 0'),
+    ),
+    scripted(
+        "a branch that has lost a child is written as its counts",
+        "C1",
+        "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
+        ("kv.tree:Tree._prune", "branch.patchable = False", "pass"),
+    ),
+    scripted(
+        "a patch stays when its page goes",
+        "C1",
+        "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
+        ("kv.checkpoint:Checkpoint.build", "if is_page(key):", "if False:"),
     ),
     mutant(
         "a copy shares its items with the original until the next start",

@@ -1,0 +1,62 @@
+"""A record as it stands on disk, in a state and in a backup: revision, deadline if there is one, value."""
+
+from __future__ import annotations
+
+import struct
+from typing import Final
+
+from balsadb.errors import LocalFault
+from balsadb.kv.pages import Page, decode_page
+from balsadb.kv.store import Record, deadline_of
+
+RECORDS_VERSION: Final = 3
+"""Newest version of the records alone, which is all that a backup takes of a state."""
+RECORDS_VERSION_WITHOUT_TYPES: Final = 2
+"""The same where the members have not agreed on `features.TYPES` yet."""
+
+_REVISION: Final = struct.Struct("<QI")
+_EXPIRES: Final = 1 << 31
+"""Set in a record's position when a deadline follows; no entry has that many commands."""
+_PAGE: Final = 1 << 30
+"""Set in it when the value is a page (`kv.pages`) and not a string."""
+_DEADLINE: Final = struct.Struct("<Q")
+_NUMBER_MAX: Final = 2**63 - 1
+"""No log gets that long, and no command sets a later deadline."""
+
+
+def encode_record(record: Record) -> bytes:
+    """Return a record as it stands on disk."""
+    value, position = record[0], record[2]
+    if isinstance(value, Page):
+        value, position = value.encode(), position | _PAGE
+    if len(record) == 3 or not record[3]:
+        return _REVISION.pack(record[1], position) + value
+    return _REVISION.pack(record[1], position | _EXPIRES) + _DEADLINE.pack(record[3]) + value
+
+
+def decode_record(data: bytes) -> Record:
+    """Return the record of `encode_record`. Raises LocalFault when it can't be one."""
+    if len(data) < _REVISION.size:
+        raise LocalFault(f"a record of {len(data)} bytes has no revision")
+    index, position = _REVISION.unpack_from(data)
+    if index > _NUMBER_MAX:
+        raise LocalFault(f"a record is of entry {index}")
+    if position < _PAGE:
+        return data[_REVISION.size :], index, position
+    place = position & (_PAGE - 1)
+    if not position & _EXPIRES:
+        return decode_page(data[_REVISION.size :]), index, place
+    value = _REVISION.size + _DEADLINE.size
+    if len(data) < value:
+        raise LocalFault(f"a record of {len(data)} bytes has no deadline")
+    (deadline,) = _DEADLINE.unpack_from(data, _REVISION.size)
+    if deadline > _NUMBER_MAX:
+        raise LocalFault(f"a record has the deadline {deadline}")
+    return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
+
+
+def decode_deadline(data: bytes) -> int:
+    """Return the deadline of an encoded record or 0, without the work of decoding its value."""
+    if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
+        return 0
+    return deadline_of(decode_record(data))
