@@ -2,14 +2,15 @@
 
     python benchmarks/elements.py --elements 100 1000000 --rounds 7
 
-Four parts; `--only` chooses. Elements have 100 bytes.
+Four parts; `--only` chooses. Elements have 100 bytes. A hash, a list, a set and a sorted set are filled one
+after the other, each on new servers that have all of it in memory unless `--cache-mib` says otherwise.
 
-rates    64 clients change and read random elements of a hash, a list, a set and a sorted set. Each load runs
-         between two of SET or GET, and the ratio counts; for our cluster and for a Redis that syncs all
+rates    64 clients change and read random elements. Each load runs between two of SET or GET, and the ratio
+         counts; for our cluster and for a Redis that syncs all
+removal  DEL, RENAME, EXPIRE and FLUSHDB of the largest collections: how long they take, and the p99 of 64
+         clients while the space comes back
+memory   the largest sorted set beside Redis; and a hash of ten times as much as `cache-bytes`
 queue    a list through which millions of elements have passed, beside a new one
-removal  DEL, RENAME, EXPIRE and FLUSHDB of whole collections: how long they take, and the p99 of 64 clients
-         while the space comes back
-memory   a sorted set in memory as a whole, beside Redis; and ten times as much as `cache-bytes`
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from balsadb.errors import BalsaError
 from footprint import resident, watching
@@ -32,7 +34,7 @@ from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis
 
 MIB = 1024 * 1024
-PARTS = ("rates", "queue", "removal", "memory")
+PARTS = ("rates", "removal", "memory", "queue")
 CLIENTS = 64
 ELEMENT_BYTES = 100
 MEMBER = "m:{key}" + "x" * (ELEMENT_BYTES - 14)
@@ -50,8 +52,14 @@ PASSED_PIPELINE = 64
 P99_FACTOR_MAX = 2.0
 REMOVED_SECONDS = 4.0
 CALLED_AFTER_SECONDS = 0.2
-REMOVED_MS_MAX = 50.0
-"""Answer to the removal of a whole collection, while 64 others are served."""
+APPLIED_US_MAX = 2_000
+REMOVALS = {
+    "hash": ("DEL", "hash"),
+    "list": ("FLUSHDB",),
+    "set": ("EXPIRE", "set", "0"),
+    "ranks": ("RENAME", "ranks", "other"),
+}
+"""By the name of each collection."""
 MEMORY_FACTOR_MAX = 3.0
 CACHE_MIB = 256
 WHOLE_CACHE_MIB = 65_536
@@ -73,6 +81,11 @@ class Work:
     beside: str
     factor: int = 1
     """Numbers are drawn below this many times the elements."""
+
+    @property
+    def kind(self) -> str:
+        """The name of its collection."""
+        return self.commands.split()[1]
 
 
 WORKS = (
@@ -181,7 +194,7 @@ class Rates:
 
     def measure(self, works: Sequence[Work]) -> None:
         """Measure all of them once."""
-        for beside in ("SET", "GET"):
+        for beside in dict.fromkeys(work.beside for work in works):
             before = self._load(beside, beside, KEYS)
             for work in works:
                 if work.beside == beside:
@@ -198,48 +211,61 @@ class Rates:
         return [f"{statistics.median(self.rates[work.name]):,.0f}", ratio, " / ".join(costs)]
 
 
-def part_rates(directory: Path, options: argparse.Namespace) -> list[Verdict]:
-    """Compare the commands for elements with SET and GET."""
+def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
+    """Compare the commands for elements with SET and GET, on one system at a time while the other sleeps."""
+    works = [work for work in WORKS if work.kind == kind]
+    mine, theirs = (Rates(system, elements, options.seconds) for system in (ours, redis))
+    for _ in range(options.rounds):
+        mine.measure(works)
+        ours.sleep()
+        redis.wake()
+        theirs.measure(works)
+        redis.sleep()
+        ours.wake()
+    titles = ("op/s", "x SET or GET", "us/op, SET or GET")
+    headings = [f"{name} {title}" for name in ("BalsaDB", "Redis") for title in titles]
+    rows = [[work.name, *mine.cells(work), *theirs.cells(work)] for work in works]
+    print_rows(f"{elements:,} elements", headings, rows)
+    aim = RATIO_AIM if elements <= SMALL else LARGE_RATIO_AIM
     verdicts = []
-    works = [work for work in WORKS if options.work in work.name]
-    for elements in options.elements:
-        mine, theirs = _measure(directory, options, elements, works)
-        titles = ("op/s", "x SET or GET", "us/op, SET or GET")
-        headings = [f"{name} {title}" for name in ("BalsaDB", "Redis") for title in titles]
-        rows = [[work.name, *mine.cells(work), *theirs.cells(work)] for work in works]
-        print_rows(f"{elements:,} elements", headings, rows)
-        aim = RATIO_AIM if elements <= SMALL else LARGE_RATIO_AIM
-        for work in works:
-            ratio = statistics.median(mine.ratios[work.name])
-            name = f"{work.name}, {elements:,} elements"
-            verdicts.append(Verdict(name, f"{ratio:.2f} x {work.beside}", f">= {aim:g} x", ratio >= aim))
+    for work in works:
+        ratio = statistics.median(mine.ratios[work.name])
+        name = f"{work.name}, {elements:,} elements"
+        verdicts.append(Verdict(name, f"{ratio:.2f} x {work.beside}", f">= {aim:g} x", ratio >= aim))
     return verdicts
 
 
-def _measure(
-    directory: Path, options: argparse.Namespace, elements: int, works: Sequence[Work]
-) -> tuple[Rates, Rates]:
-    """Fill both systems, and load one of them at a time while the other sleeps."""
+def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
+    """Fill one collection on both systems, and run the parts that want it."""
+    parts = set(options.only) if elements == max(options.elements) else {"rates"} & set(options.only)
+    parts -= {"queue"} if kind == "ranks" else {"queue", "memory"}
+    verdicts: list[Verdict] = []
+    if not parts:
+        return verdicts
     with (
-        Redis(directory / f"redis-{elements}") as redis,
-        _ours(directory / f"ours-{elements}", options.cache_mib) as ours,
+        tempfile.TemporaryDirectory(dir=directory) as name,
+        Redis(Path(name) / "redis") as redis,
+        _ours(Path(name) / "ours", options.cache_mib) as ours,
     ):
-        mine, theirs = (Rates(system, elements, options.seconds) for system in (ours, redis))
-        for side in (theirs, mine):
-            fill_keys(side.address)
-            for kind in ("hash", "list", "set", "ranks"):
-                fill(side.address, kind, elements)
+        theirs = _filled(redis, redis.address, kind, elements)
         redis.sleep()
+        mine = _filled(ours, ours.leader_address(), kind, elements)
         ours.rest()
-        for number in range(options.rounds):
-            mine.measure(works)
-            ours.sleep()
-            redis.wake()
-            theirs.measure(works)
-            redis.sleep()
-            ours.wake()
-            say(f"{elements:,} elements: round {number + 1} of {options.rounds}")
-    return mine, theirs
+        if "memory" in parts:
+            verdicts.append(judge_memory(elements, mine, theirs))
+        if "rates" in parts:
+            verdicts += compare(ours, redis, kind, elements, options)
+        if "removal" in parts:
+            verdicts.append(remove(ours, kind, elements, options))
+    return verdicts
+
+
+def _filled(system: Ours | Redis, address: str, kind: str, elements: int) -> int:
+    """Fill a collection; return by how much the memory of the largest server has grown."""
+    fill_keys(address)
+    before = _largest(system)
+    fill(address, kind, elements)
+    return _largest(system) - before
 
 
 def _ours(directory: Path, cache_mib: int) -> Ours:
@@ -252,7 +278,7 @@ def _ours(directory: Path, cache_mib: int) -> Ours:
 def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
     """Compare a list that has had many elements with a new one of the same length."""
     used, new = (f"LPUSH {name} {{value}} , RPOP {name}" for name in ("used", "new"))
-    with _ours(directory / "queue", options.cache_mib) as ours:
+    with _ours(directory / "queue", CACHE_MIB) as ours:
         address = ours.leader_address()
         for name in ("used", "new"):
             resp_call(address, "RPUSH", name, *[b"x" * ELEMENT_BYTES] * KEYS, seconds=30.0)
@@ -275,27 +301,23 @@ def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
 # -- removal ----------------------------------------------------------------------------------------------
 
 
-def part_removal(directory: Path, options: argparse.Namespace) -> list[Verdict]:
-    """Take collections away while clients set keys."""
-    elements = max(options.elements)
-    verdicts = []
-    with _ours(directory / "removal", options.cache_mib) as ours:
-        address = ours.leader_address()
-        fill_keys(address)
-        for command in (("RENAME", "ranks", "other"), ("DEL", "hash"), ("EXPIRE", "set", "0"), ("FLUSHDB",)):
-            kind = command[1] if len(command) > 1 else "list"
-            fill(address, kind, elements)
-            ours.rest()
-            usual = statistics.median(_p99(address, options.seconds) for _ in range(options.rounds))
-            caller = _Caller(address, *command)
-            caller.start()
-            during = _p99(address, REMOVED_SECONDS)
-            caller.join()
-            name = f"{command[0]} of {elements:,} elements"
-            text = f"{caller.ms:.1f} ms, then p99 {during:.1f} ms, usually {usual:.1f}"
-            good = caller.ms <= REMOVED_MS_MAX and during <= P99_FACTOR_MAX * usual
-            verdicts.append(Verdict(name, text, f"p99 <= {P99_FACTOR_MAX:g} x", good))
-    return verdicts
+def remove(ours: Ours, kind: str, elements: int, options: argparse.Namespace) -> Verdict:
+    """Take a collection away while clients set keys. The log of slow commands tells if that took long."""
+    address, command = ours.leader_address(), REMOVALS[kind]
+    resp_call(address, "CONFIG", "SET", "slowlog-log-slower-than", str(APPLIED_US_MAX))
+    resp_call(address, "CONFIG", "SET", "slowlog-max-len", "10000")
+    ours.rest()
+    usual = statistics.median(_p99(address, options.seconds) for _ in range(options.rounds))
+    caller = _Caller(address, *command)
+    caller.start()
+    during = _p99(address, REMOVED_SECONDS)
+    caller.join()
+    logged: Any = resp_call(address, "SLOWLOG", "GET", "-1")
+    slow = [took_us for _, _, took_us, words, *_ in logged if words[0] == command[0].encode()]
+    applied = f"{slow[0] / 1e3:.1f}" if slow else f"under {APPLIED_US_MAX / 1e3:g}"
+    text = f"{applied} ms in apply, answered in {caller.ms:.1f}; p99 {during:.1f} ms, usually {usual:.1f}"
+    good = not slow and caller.ms > 0 and during <= P99_FACTOR_MAX * usual
+    return Verdict(f"{command[0]} of {elements:,} elements", text, f"p99 <= {P99_FACTOR_MAX:g} x", good)
 
 
 def _p99(address: str, seconds: float) -> float:
@@ -321,35 +343,29 @@ class _Caller(threading.Thread):
 # -- memory -----------------------------------------------------------------------------------------------
 
 
-def part_memory(directory: Path, options: argparse.Namespace) -> list[Verdict]:
-    """Compare the memory of a sorted set with that of Redis, and store far more than the cache holds."""
-    elements = max(options.elements)
-    with Redis(directory / "redis-memory") as redis:
-        (pid,) = redis.pids()["leader"]
-        before = resident(pid)
-        fill(redis.address, "ranks", elements)
-        theirs = resident(pid) - before
-    with _ours(directory / "whole", WHOLE_CACHE_MIB) as ours:
-        before = _largest(ours)
-        fill(ours.leader_address(), "ranks", elements)
-        mine = _largest(ours) - before
-    factor = mine / theirs
+def judge_memory(elements: int, mine: int, theirs: int) -> Verdict:
+    """Compare the memory of a sorted set with that in Redis."""
+    factor = mine / max(theirs, 1)
     text, aim = f"{mine / MIB:,.0f} MiB, {factor:.1f} x Redis", f"<= {MEMORY_FACTOR_MAX:g} x"
-    whole = Verdict(f"a sorted set of {elements:,} in memory", text, aim, factor <= MEMORY_FACTOR_MAX)
-    stored = STORED_FACTOR * options.cache_mib
-    with _ours(directory / "bounded", options.cache_mib) as ours, watching(ours.cluster) as footprint:
+    return Verdict(f"a sorted set of {elements:,} in memory", text, aim, factor <= MEMORY_FACTOR_MAX)
+
+
+def part_bounded(directory: Path, cache_mib: int) -> Verdict:
+    """Store far more than the cache holds."""
+    stored = STORED_FACTOR * cache_mib
+    with _ours(directory / "bounded", cache_mib) as ours, watching(ours.cluster) as footprint:
         address, numbers = ours.leader_address(), stored * MIB // LARGE_BYTES
         fill(address, "hash", numbers, LARGE_BYTES)
         for commands in ("HGET hash f:{key}", "HSET hash f:{key} {value}"):
             load_resp([address], commands, CLIENTS, 1, BOUNDED_SECONDS, numbers, LARGE_BYTES)
     most = max(sample.memory for samples in footprint.samples.values() for sample in samples) // MIB
-    bound = options.cache_mib + BESIDE_CACHE_MIB
-    name = f"{stored:,} MiB in a hash, cache-bytes {options.cache_mib} MiB"
-    return [whole, Verdict(name, f"{most:,} MiB resident at most", f"<= {bound:,} MiB", most <= bound)]
+    bound = cache_mib + BESIDE_CACHE_MIB
+    name = f"{stored:,} MiB in a hash, cache-bytes {cache_mib} MiB"
+    return Verdict(name, f"{most:,} MiB resident at most", f"<= {bound:,} MiB", most <= bound)
 
 
-def _largest(ours: Ours) -> int:
-    return max(resident(pid) for pids in ours.pids().values() for pid in pids)
+def _largest(system: Ours | Redis) -> int:
+    return max(resident(pid) for pids in system.pids().values() for pid in pids)
 
 
 # -- the run ----------------------------------------------------------------------------------------------
@@ -367,13 +383,22 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=7, help="how often each load is measured (default 7)")
     parser.add_argument("--seconds", type=float, default=0.5, help="length of a load (default 0.5)")
     parser.add_argument("--passed", type=int, default=5_000_000, help="elements that pass through the queue")
-    parser.add_argument(
-        "--cache-mib", type=int, default=CACHE_MIB, help=f"cache-bytes of a node (default {CACHE_MIB})"
-    )
+    parser.add_argument("--cache-mib", type=int, default=WHOLE_CACHE_MIB, help="cache-bytes of a node")
+    parser.add_argument("--bounded-mib", type=int, default=CACHE_MIB, help="the same where more is stored")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="parts to run")
-    parser.add_argument("--work", default="", help="only loads whose name holds this, such as ZADD")
+    parser.add_argument("--kinds", nargs="+", choices=list(REMOVALS), default=list(REMOVALS))
     options = parser.parse_args(arguments)
-    if min(*options.elements, options.rounds, options.passed, options.cache_mib, options.seconds) <= 0:
+    if (
+        min(
+            *options.elements,
+            options.rounds,
+            options.passed,
+            options.cache_mib,
+            options.bounded_mib,
+            options.seconds,
+        )
+        <= 0
+    ):
         parser.error("numbers must be positive")
     return options
 
@@ -382,11 +407,17 @@ def main() -> int:
     """Run the parts; a missed speed is printed, and only what failed makes the exit status 1."""
     options = parse_options()
     leave_on_signals()
-    parts = {"rates": part_rates, "queue": part_queue, "removal": part_removal, "memory": part_memory}
+    verdicts = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         for line in Machine.inspect(Path(name)).lines():
             print(line)
-        verdicts = [verdict for part in options.only for verdict in parts[part](Path(name), options)]
+        for elements in options.elements:
+            for kind in options.kinds:
+                verdicts += measure_kind(Path(name), kind, elements, options)
+        if "memory" in options.only:
+            verdicts.append(part_bounded(Path(name), options.bounded_mib))
+        if "queue" in options.only:
+            verdicts += part_queue(Path(name), options)
     print_verdicts(verdicts)
     return 0
 
