@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+from itertools import islice
 
 import pytest
 
-from balsadb import Clerk, ClerkOptions
+from balsadb import BlockingClerk, Clerk, ClerkOptions
+from balsadb.errors import CommandError
 
 KILLS = int(os.environ.get("BALSADB_FOLLOWER_KILLS", "2"))
 KEYS = [f"k:{number}" for number in range(40)]
@@ -94,3 +96,32 @@ async def play(cluster) -> None:
 def test_what_clerks_saw_while_leaders_were_killed_makes_the_whole_database(cluster):
     cluster.wait_ready()
     asyncio.run(play(cluster))
+
+
+def test_a_scan_at_a_revision_and_the_changes_behind_it_have_each_key_once(cluster):
+    cluster.wait_ready()
+    with BlockingClerk(cluster.servers, decode_responses=True) as clerk:
+        before = {f"k:{number:03}" for number in range(300)}
+        clerk.mset(dict.fromkeys([*before, "other"], "old"))
+        revision = clerk.revision()
+        clerk.put("k:new", "new")
+        for part in range(3):  # more than one answer looks at
+            clerk.mset({f"other:{part}:{number}": "" for number in range(6_000)})
+        clerk.put("k:000", "new")
+        scanned = []
+        for key in clerk.scan("k:*", count=50, at=revision):
+            scanned.append(key)
+            if len(scanned) == 1:
+                clerk.put("k:299", "new")
+                clerk.put("k:newer", "new")
+                clerk.delete("k:298")
+        watched = [change.key for change in islice(clerk.watch("k:", since=revision), 5)]
+        assert watched == ["k:new", "k:000", "k:299", "k:newer", "k:298"]
+        assert sorted(scanned) == sorted(before - set(watched))
+
+        with pytest.raises(CommandError, match="no revision"):
+            list(clerk.scan(at=10**9))
+        clerk.execute("FLUSHDB")
+        with pytest.raises(CommandError, match="emptied") as refused:
+            list(clerk.scan(at=revision))
+        assert refused.value.code == "COMPACTED"

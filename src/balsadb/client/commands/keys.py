@@ -12,6 +12,7 @@ from balsadb.client.encoding import Word
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.scan_at import ScanAt
 
 
 class Keys(Generic[Text]):
@@ -19,12 +20,17 @@ class Keys(Generic[Text]):
 
     @Scan
     def scan(
-        self, match: Word | None = None, count: int = 100
+        self, match: Word | None = None, count: int = 100, at: int | None = None
     ) -> Callable[[int], Operation[tuple[int, Iterable[Text]]]]:
         """Go through all keys, or those that fit a pattern such as `user:*`, about `count` at a time.
 
         Keys that exist all the while are given; others may or may not be, and some may be given twice.
+
+        With `at`, a `revision`, only keys are given that have not changed since; `watch(since=at)` has all
+        others. When it would not have them, a `CommandError` with the code COMPACTED is raised.
         """
+        if at is not None:
+            return ScanAt(match, count, at)
         return lambda cursor: operations.scan(cursor, match, count)
 
     @Method
