@@ -7,10 +7,6 @@ from fnmatch import fnmatch
 import grimp
 
 ALLOWED = {
-    "kv.keyspace kv.tree kv.hashes": (
-        "The keyspace expires the fields of hashes, whose pages it holds. Every command calls these compiled "
-        "classes, and a protocol would make the calls slow."
-    ),
     (
         "server.clients.listener server.clients.connection server.clients.login_connection "
         "server.clients.authentication server.clients.buffers server.clients.scheduler server.clients.sweeper"

@@ -73,17 +73,17 @@ def shortest(number: float) -> bytes:
     if (text := format_whole(number)) is not None:
         return text
     if 1 < number < _WHOLE_MAX:
-        return _with_fraction(number).encode()
+        return _with_fraction(number)
     mantissa, _, power = repr(number).partition("e")
     whole, _, part = mantissa.partition(".")
     digits = (whole + part).rstrip("0")
-    return _write(digits.lstrip("0"), int(power or 0) + len(whole) - len(digits)).encode()
+    return _write(digits.lstrip("0").encode(), int(power or 0) + len(whole) - len(digits))
 
 
-def _with_fraction(number: float) -> str:
+def _with_fraction(number: float) -> bytes:
     """Write a number above 1 that is not whole, digit by digit until no other double is as close (Steele and
     White, "How to print floating-point numbers accurately")."""
-    bits: i64 = _MANTISSA_BITS + 1 - math.frexp(number)[1]
+    bits: i64 = _MANTISSA_BITS + 1 - int(number).bit_length()
     one: i64 = 1 << bits
     digits: i64 = int(number)
     rest: i64 = int((number - float(digits)) * float(one))
@@ -97,17 +97,17 @@ def _with_fraction(number: float) -> str:
         rest &= one - 1
     if 2 * rest > one or (2 * rest == one and digits & 1):
         digits += 1
-    return _write(str(digits), -places)
+    return _write(str(digits).encode(), -places)
 
 
-def _write(digits: str, exponent: int) -> str:
+def _write(digits: bytes, exponent: int) -> bytes:
     """Write digits x 10^exponent."""
     count = len(digits)
     scientific = exponent + count - 1
     if exponent >= 0 and abs(scientific) < count + _PLAIN_ZEROS:
-        return digits + "0" * exponent
+        return digits + b"0" * exponent
     if exponent < 0 and (exponent > -_PLAIN_ZEROS or abs(scientific) < 4):
         point = count + exponent
-        return f"0.{'0' * -point}{digits}" if point <= 0 else f"{digits[:point]}.{digits[point:]}"
-    mark = "." if count > 1 else ""
-    return f"{digits[0]}{mark}{digits[1:]}{'e-' if scientific < 0 else 'e+'}{abs(scientific)}"
+        return b"0." + b"0" * -point + digits if point <= 0 else digits[:point] + b"." + digits[point:]
+    power = (b"e-" if scientific < 0 else b"e+") + _TEXTS[abs(scientific)]
+    return digits[:1] + b"." + digits[1:] + power if count > 1 else digits + power

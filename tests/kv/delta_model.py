@@ -14,7 +14,7 @@ from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.deadlines import make_hint, split_hint
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.names import NAMED
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.records import Record, deadline_of
 
 HINTS = st.builds(make_hint, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
 KEYS = st.integers(0, 11).map(lambda number: b"key-%02d" % number)

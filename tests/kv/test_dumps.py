@@ -7,10 +7,10 @@ import random
 import pytest
 from redis import Redis
 
+from balsadb.doubles import shortest
 from balsadb.kv.rdb.checksum import _TABLE, checksum
 from balsadb.kv.rdb.payload import seal
 from balsadb.kv.reply import Pairs
-from balsadb.kv.scores import format_score
 from kv.dumped import PAYLOADS, STREAM, STREAM_OF_5
 
 MAKING = [
@@ -39,7 +39,7 @@ def read(fed, command: str):
     """Return what a client of RESP2 gets, maps as such."""
     reply = fed.read(command)
     if isinstance(reply, Pairs):
-        return [word for member, score in reply.pairs for word in (member, format_score(score))]
+        return [word for member, score in reply.pairs for word in (member, shortest(score))]
     return reply
 
 

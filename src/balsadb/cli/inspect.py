@@ -12,13 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
+from balsadb.doubles import shortest
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.batch import ASKED
 from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.databases import keys_among
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status
-from balsadb.kv.scores import format_score
 from balsadb.raft.types import Configuration, Index, Term
 from balsadb.storage.inspect import LOOKS, UNCERTAIN, LogReport, Report, Segment, StateReport, at_rest
 from balsadb.storage.inspect import inspect as look
@@ -103,7 +103,7 @@ def _words(element: Reply | tuple[Reply, Reply]) -> Iterator[bytes]:
         for part in element:
             yield from _words(part)
     elif isinstance(element, float):
-        yield format_score(element)
+        yield shortest(element)
     elif isinstance(element, bytes):
         yield element
 

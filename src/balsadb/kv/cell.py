@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from balsadb.compiled import mypyc_attr
 from balsadb.kv.pages import Value
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @mypyc_attr(acyclic=True)  # or Python would look for garbage among millions of them
 class Cell:
-    """A record that is overwritten in place, so only the store of the keys may hold it."""
+    """A record that is overwritten in place, so only a store may hold it."""
 
     __slots__ = ("deadline_ms", "epoch", "index", "position", "value")
 

@@ -15,7 +15,7 @@ from balsadb.kv.commands.keys import type_of
 from balsadb.kv.databases import Databases
 from balsadb.kv.names import NAMED, birth_of, generation_of, key_prefix, unquoted
 from balsadb.kv.pages import Collection
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 
 TYPES_SHOWN: Final = ("string", "hash", "list", "set", "zset", "stream")
 """In this order."""

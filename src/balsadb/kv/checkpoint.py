@@ -23,9 +23,8 @@ from balsadb.kv.cell import Cell
 from balsadb.kv.layers import Layer
 from balsadb.kv.names import Range, is_page, patch_name
 from balsadb.kv.pages import Page
-from balsadb.kv.records import encode_record
+from balsadb.kv.records import Record, encode_record
 from balsadb.kv.sessions import Session
-from balsadb.kv.store import Record
 
 SLICE_KEYS: Final = 256
 """Keys that one slice of the work handles: well below a millisecond."""

@@ -8,9 +8,9 @@ from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import CHANGE_BYTES_MAX
 from balsadb.kv.names import page_name
 from balsadb.kv.pages import Branch, Collection, Node, Value
+from balsadb.kv.records import deadline_of
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
-from balsadb.kv.store import deadline_of
 
 TOO_LARGE: Final = Refusal(
     b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"

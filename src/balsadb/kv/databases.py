@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from balsadb.compiled import mypyc_attr
 from balsadb.kv.names import Range, names_of
 
 DATABASES: Final = 16
@@ -25,26 +24,24 @@ def _with(row: list[int], database: int, value: int) -> list[int]:
     return changed
 
 
-@mypyc_attr(acyclic=True, free_list_len=1)  # each script makes one
 class Databases:
     """Part of the replicated state. A row is replaced and never changed, so a transaction shares them."""
 
     __slots__ = ("births", "generations", "keys", "pages")
 
-    def __init__(self, other: Databases | None = None) -> None:
-        """Begin anew, or as another one is."""
-        self.generations: list[int] = list(range(DATABASES)) if other is None else other.generations
+    def __init__(self) -> None:
+        self.generations: list[int] = list(range(DATABASES))
         """By database."""
-        self.keys: list[int] = [0] * DATABASES if other is None else other.keys
+        self.keys: list[int] = [0] * DATABASES
         """How many each has. That of generation 0 is not counted here: its keys may be set without a look
         whether they are there, and the store of all records counts them."""
-        self.pages: list[int] = [0] * DATABASES if other is None else other.pages
+        self.pages: list[int] = [0] * DATABASES
         """How many pages the collections of each have."""
-        self.births: int = DATABASES if other is None else other.births
+        self.births: int = DATABASES
         """The last number that was given to a generation or to a collection with pages."""
 
     def take(self, other: Databases) -> None:
-        """Be as another one is, which is not used any more."""
+        """Be as another one is."""
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.births = other.pages, other.births
 

@@ -41,7 +41,8 @@ from balsadb.kv.merging import merged, outside
 from balsadb.kv.names import Range
 from balsadb.kv.pages import Page, Value
 from balsadb.kv.presence import Presence
-from balsadb.kv.store import Record, Records, deadline_of
+from balsadb.kv.records import Record, deadline_of
+from balsadb.kv.store import Records
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -173,10 +174,13 @@ class DeltaStore(Records):
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None. What is not in memory is read from the base."""
-        cell = self._part(key).get(key, _MISSING)
-        if cell is _MISSING:
-            return self._fetch(key)
+        cell = self.cell(key)
         return None if cell is None else cell.record()
+
+    def cell(self, key: bytes) -> Cell | None:
+        """Return where the record of a key is, or None, like `get`."""
+        cell = self._part(key).get(key, _MISSING)
+        return self._fetch(key) if cell is _MISSING else cell
 
     def value(self, key: bytes) -> Value | None:
         """Return the value of a key, or None, like `get`."""
@@ -184,8 +188,7 @@ class DeltaStore(Records):
         mask: i64 = self._mask
         cell = self._parts[hashed >> _PART_SHIFT & mask].get(key, _MISSING)
         if cell is _MISSING:
-            record = self._fetch(key)
-            return None if record is None else record[0]
+            cell = self._fetch(key)
         return None if cell is None else cell.value
 
     def known(self, key: bytes) -> Value | None:
@@ -231,10 +234,7 @@ class DeltaStore(Records):
 
         A checkpoint that is not written yet gets it encoded first.
         """
-        cell = self._part(name).get(name, _MISSING)
-        if cell is _MISSING:
-            record = self._fetch(name)
-            cell = None if record is None else _cell_of(record)
+        cell = self.cell(name)
         page = None if cell is None else cell.value
         if cell is None or not isinstance(page, Page):
             raise InvariantError(f"no page {name!r} to be changed")
@@ -400,15 +400,12 @@ class DeltaStore(Records):
         for key, record in missing:
             self._remember(key, record)
 
-    def _fetch(self, key: bytes) -> Record | None:
-        if self._clears:
-            return None  # nothing is forgotten for now, so a key that is asked for must not stay
-        record = None if self.complete else self.base.get(key)
-        self._remember(key, record)
-        return record
+    def _fetch(self, key: bytes) -> Cell | None:
+        # While memory is complete, a key that is not there needs no note of that.
+        return None if self.complete else self._remember(key, self.base.get(key))
 
-    def _remember(self, key: bytes, record: Record | None) -> None:
-        cell = None if record is None else _cell_of(record)
+    def _remember(self, key: bytes, record: Record | None) -> Cell | None:
+        cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)
         self._part(key)[key] = self._read[key] = cell
         self._resident_keys += 1
         self._read_bytes += len(key) + (0 if record is None else len(record[0])) + RECORD_MEMORY_BYTES
@@ -421,6 +418,7 @@ class DeltaStore(Records):
             for _ in range(0, size, READ_GENERATION_BYTES):
                 if not self.trim():
                     break
+        return cell
 
     # ------------------------------------------------------------------- checkpoints
 
@@ -580,11 +578,6 @@ class DeltaStore(Records):
                 elif self._leaving_unmarked:
                     present.add(key)
         self.forgotten += lately
-
-
-def _cell_of(record: Record) -> Cell:
-    """Return the cell of a record that was read from the base."""
-    return Cell(record[0], record[1], record[2], deadline_of(record), 0)
 
 
 def _new_part() -> dict[bytes, Cell | None]:

@@ -19,8 +19,8 @@ from balsadb.kv.event_classes import GENERIC, HASH, LIST, MISS, NEW, SET, SORTED
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.ranking import Ranking
+from balsadb.kv.records import Record, deadline_of
 from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply
-from balsadb.kv.store import Record, deadline_of
 from balsadb.kv.streams import CONSUMERS, Stream
 from balsadb.kv.table import COMMANDS, lookup
 from balsadb.kv.tree import ABSENT, Tree

@@ -47,7 +47,6 @@ from balsadb.kv.refusals import (
     wrong_arity,
 )
 from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status
-from balsadb.kv.store import OverlayStore
 from balsadb.kv.table import COMMANDS, lookup
 
 _Runner: TypeAlias = tuple[Handler, int, int]
@@ -104,12 +103,10 @@ for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
     _arity = COMMANDS[_name].arity
     _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
 # For scripts: clients can't queue these.
-_SCRIPTED: Final = {
-    name: runner
-    for name, runner in INSIDE.items()
-    if b"noscript" not in _flags(name) and COMMANDS[name.upper()].level != UNSHARED
-}
-"""What a script that may write runs without a further look at the table."""
+
+for _name in INSIDE:
+    if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
+        scripting.DIRECT[_name] = COMMANDS[_name.upper()]
 
 LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
@@ -293,11 +290,19 @@ def _run_transaction(
     watched = commands[position][_HEADERS[commands[position][0]] :]
     if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
         return NullArray()
-    changes = OverlayStore(space.records)
-    inner, stopwatch = space.within(changes), space.observed.stopwatch
+    try:
+        return _run_queued(space, space.begin(), commands, position + 1, position + 1 + count)
+    finally:
+        space.end()
+
+
+def _run_queued(
+    space: Keyspace, inner: Keyspace, commands: Sequence[list[bytes]], start: int, stop: int
+) -> Reply:
+    """Run the commands of a transaction that has begun, and commit it if it fits."""
     replies: list[Reply] = []
-    size = 0
-    for inner.position in range(position + 1, position + 1 + count):
+    size, stopwatch = 0, space.observed.stopwatch
+    for inner.position in range(start, stop):
         reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # nothing waits inside of a transaction
@@ -314,7 +319,7 @@ def _run_transaction(
     space.spent += inner.spent
     if space.spent > CHANGE_BYTES_MAX:
         return OVER_BUDGET
-    space.commit(inner, changes)
+    space.commit()
     return replies
 
 
@@ -337,10 +342,6 @@ def _run_transaction_once(
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: Refusal) -> Reply:
     """Run one command of a transaction or of a ONCE, or refuse what must not stand there."""
-    if space.scripting == scripting.WRITES and space.asker is None and not space.observed.tracking:
-        runner = _SCRIPTED.get(argv[0])
-        if runner is not None and runner[1] <= len(argv) <= runner[2] and space.level >= TYPES:
-            return _call(runner[0], space, argv)
     runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
     if space.level < TYPES:
         # Older members look at what is in a ONCE only here, so what they don't know may be in the log.

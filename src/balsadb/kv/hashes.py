@@ -9,13 +9,11 @@ each of these moments, and `take_due` removes what is due then.
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from balsadb.kv.pages import HASH, Collection, Value, make_leaf
+from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.tree import ABSENT, Tree
-
-if TYPE_CHECKING:
-    from balsadb.kv.keyspace import Keyspace
 
 FIELDS, DEADLINES = 0, 1
 """Which tree is which."""
@@ -27,7 +25,7 @@ class Hash:
 
     __slots__ = ("_collection", "_space", "tree")
 
-    def __init__(self, space: Keyspace, collection: Collection) -> None:
+    def __init__(self, space: RecordSpace, collection: Collection) -> None:
         self._space = space
         self._collection = collection
         self.tree = Tree(space, collection, FIELDS)

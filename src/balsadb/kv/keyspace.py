@@ -10,28 +10,28 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from balsadb.errors import InvariantError
 from balsadb.kv.account import AccountView, UsersView
 from balsadb.kv.chance import Chance
 from balsadb.kv.cursors import Cursors
-from balsadb.kv.databases import Databases
 from balsadb.kv.deadlines import make_hint
-from balsadb.kv.delta import DeltaStore
 from balsadb.kv.digests import Digests
-from balsadb.kv.event_classes import EXPIRED, FOLLOWED, GENERIC, HASH, KEYEVENT, KEYSPACE
+from balsadb.kv.event_classes import FOLLOWED, KEYEVENT, KEYSPACE
 from balsadb.kv.features import TYPES
 from balsadb.kv.hashes import Hash, has_deadlines
 from balsadb.kv.history import History
 from balsadb.kv.libraries import Libraries
-from balsadb.kv.limits import CHANGE_BYTES_MAX, FIELDS_EXPIRED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
-from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, generation_of, key_prefix, pages_of, quoted, unquoted
-from balsadb.kv.observed import UNOWNED, Observed, Publication
+from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, pages_of
+from balsadb.kv.observed import Observed, Publication
+from balsadb.kv.overlay import OverlayStore
 from balsadb.kv.pages import Collection, Leaf, Node, Page, Value, make_leaf
+from balsadb.kv.record_space import RecordSpace
+from balsadb.kv.records import Record, StringRecord, deadline_of
 from balsadb.kv.refusals import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
 from balsadb.kv.reply import Blocked, Refusal, Reply
 from balsadb.kv.scripts import Scripts
 from balsadb.kv.sessions import Sessions
-from balsadb.kv.store import OverlayStore, Record, Records, StringRecord, deadline_of
+from balsadb.kv.store import Records
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -39,36 +39,24 @@ if TYPE_CHECKING:
 _TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
 
 
-class Keyspace:
+class Keyspace(RecordSpace):
     """The keys while an entry is applied, or between entries for reads."""
 
     __slots__ = (
-        "_direct",
-        "_overdue",
-        "_plain",
-        "_prefix",
+        "_inner",
         "ahead_ms",
         "asker",
         "classes",
         "cursors",
-        "database",
-        "databases",
         "digests",
         "draws",
         "events",
-        "generation",
         "history",
-        "index",
         "inside",
         "level",
         "libraries",
-        "log_time_ms",
-        "looked",
         "luck",
-        "now_ms",
         "observed",
-        "position",
-        "records",
         "scripting",
         "scripts",
         "sessions",
@@ -86,34 +74,18 @@ class Keyspace:
     outside, because only the module that runs commands knows the table of all of them."""
 
     def __init__(
-        self,
-        records: Records,
-        digests: Digests,
-        sessions: Sessions,
-        cursors: Cursors | None = None,
-        databases: Databases | None = None,
-        scripts: Scripts | None = None,
-        libraries: Libraries | None = None,
-        observed: Observed | None = None,
+        self, records: Records, digests: Digests, sessions: Sessions, cursors: Cursors | None = None
     ) -> None:
-        self.records = records
-        """Where the keys are; commands go through the methods here."""
-        self._direct = records if isinstance(records, DeltaStore) else None
-        """The same where no transaction is between."""
-        self.observed = observed or Observed()
-        self.scripts = Scripts() if scripts is None else scripts
-        self.libraries = Libraries() if libraries is None else libraries
+        super().__init__(records)
+        self._inner: Keyspace | None = None
+        """In which its transactions run, one after the other."""
+        self.observed = Observed()
+        self.scripts = Scripts()
+        self.libraries = Libraries()
         self.scripting = 0
         """Not 0 while a script runs: 1 for one that may only read, 2 for any other."""
-        self.databases = databases or Databases()
-        self.select(0)
         self.level = 0
         """What all members know, as far as they have agreed on it (`kv.features`)."""
-        self._overdue = False
-        self.log_time_ms = 0
-        """Log time: what is due by it is absent, removed or not (rule S6)."""
-        self.now_ms = 0
-        """What TTL subtracts: log time, as a read has brought it if that is later (rule S6)."""
         self.ahead_ms = 0
         """How far log time is ahead of the true time, in which clients give and hear dates (rule S6)."""
         self.cursors = cursors or Cursors()
@@ -131,12 +103,6 @@ class Keyspace:
         self.luck = 0
         """What makes a read between entries draw otherwise than the one before; 0 for all that is in the
         log."""
-        self.index: i64 = 0
-        """Log index of the entry under way."""
-        self.position: i64 = 0
-        """Position of the command under way in its batch."""
-        self.looked = 0
-        """Items that commands have looked at, so that a script can pay for them."""
         self.spent = 0
         """Bytes written by the entry under way (rule S5)."""
         self.steps: i64 = 0
@@ -146,76 +112,60 @@ class Keyspace:
         """Return the number of keys of the database."""
         return self.databases.size(self.database, len(self.records))
 
-    def select(self, database: int) -> None:
-        """Let commands work on a database from now on."""
-        self.database = database
-        """Its number."""
-        self.generation = self.databases.generations[database]
-        """What the names of its records begin with (`kv.names`)."""
-        self._prefix = key_prefix(self.generation) if self.generation else b""
-        self._see_pages()
-
-    def _see_pages(self) -> None:
-        # Whether a key may be set without a look at what it is: nothing but the number of all records
-        # knows of it.
-        self._plain = (
-            self._direct is not None and not self._prefix and not self.databases.pages[self.database]
-        )
-
-    def within(self, records: Records) -> Keyspace:
-        """Return a keyspace like this one for the changes of a transaction."""
-        inner = Keyspace(
-            records,
-            self.digests,
-            self.sessions,
-            self.cursors,
-            Databases(self.databases),
-            self.scripts,
-            self.libraries,
-            self.observed.within(),
-        )
-        inner.inside, inner.users = self.inside, self.users
-        if self.database:
-            inner.select(self.database)
-        inner.index, inner.asker, inner.level = self.index, self.asker, self.level
-        inner.ahead_ms, inner.events = self.ahead_ms, self.events
-        inner.pass_time(self.log_time_ms, self._overdue)
+    def begin(self) -> Keyspace:
+        """Return a keyspace like this one for the changes of a transaction, until `end`."""
+        inner = self._inner
+        if inner is None:
+            inner = self._inner = self.within(OverlayStore(self.records))
+        else:  # to make another one takes longer than a short script
+            inner._follow(self)
         return inner
 
-    def commit(self, inner: Keyspace, changes: OverlayStore) -> None:
-        """Make the changes of a transaction that ran `within` this keyspace."""
-        changes.merge()
+    def within(self, changes: OverlayStore) -> Keyspace:
+        """Return a keyspace like this one whose changes go to an overlay."""
+        inner = Keyspace(changes, self.digests, self.sessions, self.cursors)
+        inner.inside, inner.users = self.inside, self.users
+        inner._follow(self)
+        return inner
+
+    def _follow(self, outer: Keyspace) -> None:
+        self.sessions, self.scripts, self.libraries = outer.sessions, outer.scripts, outer.libraries
+        self.databases.take(outer.databases)
+        self.observed.follow(outer.observed)
+        self.select(outer.database)
+        self.index, self.position, self.asker = outer.index, outer.position, outer.asker
+        self.level, self.ahead_ms, self.events = outer.level, outer.ahead_ms, outer.events
+        self.scripting = self.looked = self.spent = 0
+        self.steps = 0
+        self.pass_time(outer.log_time_ms, outer._overdue)
+
+    def commit(self) -> None:
+        """Make the changes of the transaction that has begun."""
+        inner = self._inner
+        assert inner is not None
+        assert isinstance(inner.records, OverlayStore)
+        inner.records.merge()
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
         self.libraries = inner.libraries
         self.select(self.database)
 
-    def pass_time(self, log_time_ms: int, overdue: bool) -> None:
-        """Let log time be what it is now. `overdue`: there may be keys that are due and not removed yet.
-
-        Only then every look at a key has to check its deadline. Nearly always an entry removes all keys that
-        are due.
-        """
-        self.log_time_ms = self.now_ms = log_time_ms
-        self._overdue = overdue
+    def end(self) -> None:
+        """Forget the transaction that has begun, committed or not."""
+        inner = self._inner
+        assert inner is not None
+        assert isinstance(inner.records, OverlayStore)
+        inner.records.discard()
+        inner.observed.discard()
 
     @property
     def date_ms(self) -> int:
         """The true time at the newest entry, for commands that tell clients the time."""
         return max(0, self.log_time_ms - self.ahead_ms)
 
-    def is_due(self, deadline_ms: int) -> bool:
-        """Tell whether a deadline has passed by log time; 0 stands for none."""
-        return 0 < deadline_ms <= self.log_time_ms
-
-    def name(self, key: bytes) -> bytes:
-        """Return under which name the record of a key stands."""
-        return self._prefix + key if self._prefix else quoted(key)
-
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, whatever it holds, or None."""
-        name = key if not self._prefix and key < FIRST_OTHER else self.name(key)
-        record = self.records.get(name)
+        record = self.records.get(self.name(key))
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
         self.observed.count(record is not None)
@@ -267,7 +217,7 @@ class Keyspace:
                 observed.note(key, self.position)
             direct.write(key, value, self.index, self.position, 0)
         else:
-            self._set(self.name(key), (value, self.index, self.position))
+            self._set(self.name(key), value, 0)
         return None
 
     def write_all(self, values: Mapping[bytes, bytes]) -> Refusal | None:
@@ -283,26 +233,25 @@ class Keyspace:
             return OVER_BUDGET
         self.spent = spent
         for key, value in values.items():
-            self._set(self.name(key), (value, self.index, self.position))
+            self._set(self.name(key), value, 0)
         return None
 
-    def _set(self, name: bytes, record: Record) -> None:
+    def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
         """Set the record of a key, and give back what its former value takes besides."""
-        if not self._plain and (self._prefix or self.databases.pages[self.database]):
-            former = self.records.get(name)
+        if not self._plain and (self.generation or self.databases.pages[self.database]):
+            former = self.records.value(name)
             if former is None:
                 self.databases.count_keys(self.database, 1)
             else:
-                self._release(former, record[0])
+                self._release(former, value)
         self.observed.note(name, self.position)
-        self.records.put(name, record)
+        self.records.write(name, value, self.index, self.position, deadline_ms)
 
-    def _release(self, record: Record, successor: Value | None = None) -> None:
+    def _release(self, value: Value, successor: Value | None = None) -> None:
         """Drop the pages of a collection that is not there any more, in constant time.
 
         The `successor` in its place may be the same collection with another deadline.
         """
-        value = record[0]
         if isinstance(value, Collection) and value.pages:
             if isinstance(successor, Collection) and successor.birth == value.birth:
                 return
@@ -334,10 +283,7 @@ class Keyspace:
                 value = self.records.own(name, self.index, self.position)
             else:
                 value = value.copy()  # another key may hold it
-        if deadline_ms:
-            self._set(name, (value, self.index, self.position, deadline_ms))
-        else:
-            self._set(name, (value, self.index, self.position))
+        self._set(name, value, deadline_ms)
         self._move_hint(name, former_ms, deadline_ms)
         if isinstance(value, Collection) and has_deadlines(value):
             self.hint(key, Hash(self, value).next_deadline)
@@ -350,7 +296,7 @@ class Keyspace:
 
     def _move_hint(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.level >= _TYPES:
-            return  # sessions and rate limits do this all the time; `expire` moves the hint when it is due
+            return  # sessions and rate limits do this all the time; the hint moves when it is due
         if former_ms != deadline_ms:
             if former_ms:
                 self.records.hint(make_hint(former_ms, name), False)
@@ -370,7 +316,7 @@ class Keyspace:
             return OVER_BUDGET
         self.spent = spent
         for key, record in former.items():
-            self._remove(self.name(key), record)
+            self.remove(self.name(key), record)
         return None
 
     def rename(self, key: bytes, to: bytes, record: Record) -> Refusal | None:
@@ -380,14 +326,15 @@ class Keyspace:
             return OVER_BUDGET  # before the first of two changes
         refusal = self.replace(to, record[0], deadline_of(record), self.get(to))
         if refusal is None:
-            self._remove(self.name(key), record, moved=True)
+            self.remove(self.name(key), record, moved=True)
         return refusal
 
-    def _remove(self, name: bytes, record: Record, moved: bool = False) -> None:
+    def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
+        """Take a key away by its name. The pages of a collection that has `moved` to another key stay."""
         self.records.remove(name)
         self.observed.note(name, self.position)
         if not moved:
-            self._release(record)
+            self._release(record[0])
         self.databases.count_keys(self.database, -1)
         if len(record) == 4:
             self.records.hint(make_hint(record[3], name), False)
@@ -424,7 +371,7 @@ class Keyspace:
             if len(key) > KEY_BYTES_MAX:
                 raise Refused(KEY_TOO_LONG)
             roots: list[Node] = [make_leaf([], []) for _ in range(trees)]
-            self._set(name, (Collection(kind, roots), self.index, self.position))
+            self._set(name, Collection(kind, roots), 0)
         self.observed.note(name, self.position)
         page = self.own_page(name)
         assert isinstance(page, Collection)
@@ -444,13 +391,13 @@ class Keyspace:
         if isinstance(root, Leaf) and not root.count:
             record = self.records.get(self.name(key))
             assert record is not None
-            self._remove(self.name(key), record)
+            self.remove(self.name(key), record)
 
     def drop(self, key: bytes) -> bool:
         """Take a key away if it is there; tell whether it was."""
         record = self.get(key)
         if record is not None:
-            self._remove(self.name(key), record)
+            self.remove(self.name(key), record)
         return record is not None
 
     def renew(self, key: bytes, kind: int, trees: int = 1) -> Collection:
@@ -467,33 +414,6 @@ class Keyspace:
     def block(self, timeout_ms: int, otherwise: Reply, argv: list[bytes] | None = None) -> Blocked:
         """Return the reply of a command that has found nothing and may wait."""
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
-
-    def page(self, name: bytes) -> Value | None:
-        """Return a page of a collection's tree to be read, or None."""
-        return self.records.value(name)
-
-    def own_page(self, name: bytes) -> Page:
-        """Return a page of a collection's tree to be changed."""
-        return self.records.own(name, self.index, self.position)
-
-    def write_page(self, name: bytes, page: Page) -> None:
-        """Set a page of a collection's tree."""
-        page.patchable = False  # it may be the copy of one with another name
-        self.records.put(name, (page, self.index, self.position))
-
-    def count_whole(self, page: Page) -> None:
-        """Note that the next checkpoint has to write all of a page, and not a patch."""
-        if self._direct is not None:
-            self._direct.changed_bytes += page.size
-
-    def bear(self) -> int:
-        """Return a number for a collection that gets its first page."""
-        return self.databases.bear()
-
-    def count_pages(self, count: int) -> None:
-        """Note that the database has more pages than before, or fewer."""
-        self.databases.count_pages(self.database, count)
-        self._see_pages()
 
     def chance(self) -> Chance:
         """Return a generator for the command under way: the same on all replicas, if it is in the log."""
@@ -517,49 +437,6 @@ class Keyspace:
         self.records.drop(ranges, count)
         self.observed.uprooted = True
         self.select(self.database)
-
-    def expire(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
-        """Look at a record whose hint is due, in whatever database it is: remove it, or fields of it.
-
-        `now_ms` is log time as the entry under way has just set it.
-        """
-        record = self.records.get(name)
-        database = self.databases.find(generation_of(name))
-        if record is None or database is None:
-            return
-        self.select(database)
-        own_ms = deadline_of(record)
-        is_later = own_ms > deadline_ms and self.level >= _TYPES
-        if own_ms == deadline_ms or (is_later and own_ms <= now_ms):
-            self._remove(name, record)
-            self.observed.expired += 1
-            self.notify(EXPIRED, b"expired", self._key(name))
-        else:
-            if is_later:
-                self.records.hint(make_hint(own_ms, name), True)
-            value = record[0]
-            if isinstance(value, Collection) and has_deadlines(value):
-                next_ms = Hash(self, value).next_deadline
-                if next_ms > now_ms:
-                    self.records.hint(make_hint(next_ms, name), True)
-                elif next_ms:
-                    self._expire_fields(name, now_ms)
-        self.select(0)
-
-    def _expire_fields(self, name: bytes, now_ms: int) -> None:
-        collection = self.own_page(name)
-        assert isinstance(collection, Collection)
-        self.observed.note(name, UNOWNED)
-        fields = collection.count
-        then = Hash(self, collection).take_due(now_ms, FIELDS_EXPIRED_MAX)
-        if collection.count < fields:
-            self.notify(HASH, b"hexpired", self._key(name))
-        record = self.records.get(name)
-        if record is not None and not collection.count:
-            self._remove(name, record)
-            self.notify(GENERIC, b"del", self._key(name))
-        elif then:
-            self.records.hint(make_hint(max(then, now_ms + 1), name), True)
 
     # ------------------------------------------------------------------- events
 
@@ -591,35 +468,15 @@ class Keyspace:
         """
         found, then = self.records.slice(self.name(start), count)
         end = self._end
-        keys = [self._key(name) for name, deadline in found if name < end and not self.is_due(deadline)]
-        return keys, self._key(then) if then is not None and then < end else None, len(found)
+        keys = [self.key(name) for name, deadline in found if name < end and not self.is_due(deadline)]
+        return keys, self.key(then) if then is not None and then < end else None, len(found)
 
     def last_key(self) -> bytes | None:
         """Return the greatest key, or None; a removed one may stand in. For reads alone."""
         last = self.store.last_key(self._end)
-        return None if last is None or last < self._prefix else self._key(last)
+        return None if last is None or last < self._prefix else self.key(last)
 
     @property
     def _end(self) -> bytes:
         """Where the names of the database's keys end."""
         return end_of(self._prefix) if self._prefix else NAMED
-
-    def _key(self, name: bytes) -> bytes:
-        return name[len(self._prefix) :] if self._prefix else unquoted(name)
-
-    @property
-    def store(self) -> DeltaStore:
-        """The store behind it, for what does not go into the log."""
-        if self._direct is None:
-            raise InvariantError("a transaction must not look at what its node alone knows (rule S4)")
-        return self._direct
-
-    @property
-    def in_transaction(self) -> bool:
-        """Tell whether its changes are those of a transaction."""
-        return self._direct is None
-
-    @property
-    def is_plain(self) -> bool:
-        """Tell whether a key of the database may be set without a look at what it is."""
-        return self._plain

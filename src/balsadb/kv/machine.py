@@ -25,6 +25,7 @@ from balsadb.kv.deadlines import split_hint
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.digests import Digests, hash_state
 from balsadb.kv.execution import READS, run_batch, run_inside, run_read, run_read_transaction, takes_long
+from balsadb.kv.expiring_keys import ExpiringKeys
 from balsadb.kv.features import TYPES
 from balsadb.kv.history import Change, History
 from balsadb.kv.keyspace import Keyspace
@@ -36,10 +37,10 @@ from balsadb.kv.observed import Observed
 from balsadb.kv.pages import LIST, SORTED_SET, Collection, Page
 from balsadb.kv.prefetch import cold_names
 from balsadb.kv.presence import Presence
+from balsadb.kv.records import Record
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Reply
 from balsadb.kv.sessions import Sessions
-from balsadb.kv.store import Record
 from balsadb.kv.users import Users
 
 _READS: Final = READS  # an imported name is looked up each time, compiled or not
@@ -95,35 +96,6 @@ def _plain(record: Record) -> tuple[object, ...]:
     return (record[0].encode(), *record[1:], True) if isinstance(record[0], Page) else record
 
 
-class _ExpiringKeys:
-    """The keys as a part of the state that has deadlines."""
-
-    def __init__(self, store: DeltaStore, space: Keyspace) -> None:
-        self._store = store
-        self._space = space
-
-    def next_deadline_ms(self) -> int | None:
-        """Return the smallest deadline, or an earlier moment; None when no key has one."""
-        return self._store.deadlines.next_ms
-
-    def expire(self, index: int, now_ms: int, limit: int) -> int:
-        """Look at up to `limit` hints that are due, and remove the keys that are; return how many hints.
-
-        Hints and not keys are counted: a thousand looks are the work that an entry may do.
-        """
-        store = self._store
-        next_ms = store.deadlines.next_ms
-        if next_ms is None or next_ms > now_ms:
-            return 0
-        due = store.deadlines.due(now_ms, limit)
-        for hint in due:
-            deadline, names = split_hint(hint)
-            for name in names:
-                self._space.expire(name, deadline, now_ms)
-            store.hint(hint, False)
-        return len(due)
-
-
 class StateMachine:
     """All replicated state, and the only ways to change it."""
 
@@ -159,7 +131,7 @@ class StateMachine:
         self.sessions = Sessions()
         self._digests = Digests()
         self._space = Keyspace(self.store, self._digests, self.sessions)
-        self._expiring: tuple[expiry.Expiring, ...] = (self.sessions, _ExpiringKeys(self.store, self._space))
+        self._expiring: tuple[expiry.Expiring, ...] = (self.sessions, ExpiringKeys(self.store, self._space))
         """The parts of the state that have deadlines, in the order in which they remove what is due."""
         self._space.inside = run_inside
         self._space.history = History()

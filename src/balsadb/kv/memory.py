@@ -7,8 +7,7 @@ from heapq import nsmallest
 
 from balsadb.kv.names import Range
 from balsadb.kv.patches import read_records, whole_records
-from balsadb.kv.records import decode_deadline, decode_record
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record, decode_deadline, decode_record
 
 
 class MemoryBatch:
@@ -69,7 +68,7 @@ class MemoryBase:
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
-        return self.get_many([key])[0]
+        return read_records([key], self._find)[0]
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the records of keys, in their order."""

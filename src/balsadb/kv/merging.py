@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from balsadb.kv.names import Range, is_within
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 
 
 def outside(ranges: list[Range], items: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, Record]]:

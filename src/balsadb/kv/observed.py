@@ -90,16 +90,14 @@ class Observed:
         "uprooted",
     )
 
-    def __init__(
-        self, awaited: dict[bytes, Any] | None = None, tracking: bool = False, following: bool = False
-    ) -> None:
-        self.awaited: dict[bytes, Any] = {} if awaited is None else awaited
+    def __init__(self) -> None:
+        self.awaited: dict[bytes, Any] = {}
         """Names of the records for which clients wait."""
-        self.tracking = tracking
+        self.tracking = False
         """True while clients of this node track keys."""
-        self.following = following
+        self.following = False
         """True while the cluster keeps changes for clients that follow them (`kv.history`)."""
-        self.every = tracking or following
+        self.every = False
         """True while the changes of all keys are noted."""
         self.changes: Changes = {}
         """What has happened to the keys of which clients want to hear, in the order of the first changes."""
@@ -116,9 +114,17 @@ class Observed:
         self.stopwatch: Stopwatch | None = None
         """Times the commands; None: their time does not matter. A transaction has no own one."""
 
-    def within(self) -> Observed:
-        """Return one for a transaction."""
-        return Observed(self.awaited, self.tracking, self.following)
+    def follow(self, outer: Observed) -> None:
+        """Collect for a transaction what another one would."""
+        self.awaited = outer.awaited
+        self.want(outer.tracking, outer.following)
+
+    def discard(self) -> None:
+        """Forget what a transaction has collected."""
+        self.changes.clear()
+        self.uprooted = False
+        if self.reads or self.messages:
+            self.reads, self.messages = [], []
 
     def want(self, tracking: bool, following: bool) -> None:
         """Say what clients want to hear from now on."""
@@ -126,7 +132,7 @@ class Observed:
 
     def note(self, name: bytes, position: int) -> None:
         """Note that a command has changed a record, or taken it away."""
-        if self.every or name in self.awaited:
+        if self.every or (len(self.awaited) > 0 and name in self.awaited):
             first = self.changes.get(name)
             self.changes[name] = (position if first is None else first[0]), position
 
@@ -146,8 +152,9 @@ class Observed:
 
     def take(self, inner: Observed) -> None:
         """Take what a transaction has collected that was committed."""
-        for name, (first, last) in inner.changes.items():
-            self.changes[name] = self.changes.get(name, (first, last))[0], last
+        if len(inner.changes) > 0:
+            for name, (first, last) in inner.changes.items():
+                self.changes[name] = self.changes.get(name, (first, last))[0], last
         self.uprooted |= inner.uprooted
         if inner.reads or inner.messages:
             self.reads += inner.reads

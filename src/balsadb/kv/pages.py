@@ -313,7 +313,8 @@ class Collection(Page):
 
     def measure(self) -> None:
         """Bring `size` up to date after a root or `extra` has changed."""
-        self.size = PAGE_BYTES + sum(root.size for root in self.roots) + weight(self.extra)
+        self.size = PAGE_BYTES + sum(root.size for root in self.roots)
+        self.size += weight(self.extra) if self.extra else ITEM_BYTES
 
     def copy(self) -> Collection:
         """Return a collection that can be changed while this one stays."""

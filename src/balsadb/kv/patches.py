@@ -15,8 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from balsadb.kv.names import is_page, is_patch, patch_name
 from balsadb.kv.pages import apply_patch
-from balsadb.kv.records import decode_record, encode_record
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record, decode_record, encode_record
 
 
 def read_records(

@@ -12,14 +12,15 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
+from balsadb.kv.cell import Cell
 from balsadb.kv.command import Command, Kind
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.overlay import OverlayStore
 from balsadb.kv.pages import Collection
 from balsadb.kv.paths import missing_pages
 from balsadb.kv.refusals import Refused
-from balsadb.kv.store import OverlayStore, Record
 from balsadb.kv.table import COMMANDS, lookup
 
 _BLIND: Final = {b"MSET"}
@@ -115,11 +116,10 @@ class _Resident(OverlayStore):
         super().__init__(store)
         self._store = store
 
-    def get(self, key: bytes) -> Record | None:
-        """Return the record of a key, or None; raises _Missing when that is not known."""
-        if key not in self._changes and not self._store.is_resident(key):
+    def _behind(self, key: bytes) -> Cell | None:
+        if not self._store.is_resident(key):
             raise _Missing(key)
-        return super().get(key)
+        return super()._behind(key)
 
 
 def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:

@@ -6,15 +6,13 @@ bytes that sort as it does, and the member behind it (`scores`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.names import end_of
 from balsadb.kv.pages import Collection
+from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.scores import SCORE_BYTES, score_of, score_prefix
 from balsadb.kv.tree import ABSENT, Tree
-
-if TYPE_CHECKING:
-    from balsadb.kv.keyspace import Keyspace
 
 TREES: Final = 2
 
@@ -24,7 +22,7 @@ class Ranking:
 
     __slots__ = ("members", "ranks")
 
-    def __init__(self, space: Keyspace, collection: Collection) -> None:
+    def __init__(self, space: RecordSpace, collection: Collection) -> None:
         self.members = Tree(space, collection, 0)
         self.ranks = Tree(space, collection, 1)
 

@@ -1,13 +1,21 @@
-"""A record as it stands on disk, in a state and in a backup: revision, deadline if there is one, value."""
+"""A record, and how it stands in a state on disk and in a backup: revision, deadline if any, value."""
 
 from __future__ import annotations
 
 import struct
-from typing import Final
+from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
-from balsadb.kv.pages import Page, decode_page
-from balsadb.kv.store import Record, deadline_of
+from balsadb.kv.pages import Page, Value, decode_page
+
+Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
+"""A key's value with its revision: log index and position in the entry's batch of its last change.
+
+A fourth number is the deadline: at which log time in milliseconds the key expires. Keys that don't expire do
+without it, so that they take no more memory and time than if there were no expiry.
+"""
+StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
+"""The record of a string."""
 
 RECORDS_VERSION: Final = 3
 """Newest version of the records alone, which is all that a backup takes of a state."""
@@ -22,6 +30,11 @@ _PAGE: Final = 1 << 30
 _DEADLINE: Final = struct.Struct("<Q")
 _NUMBER_MAX: Final = 2**63 - 1
 """No log gets that long, and no command sets a later deadline."""
+
+
+def deadline_of(record: Record) -> int:
+    """Return when a record expires by log time; 0 for never."""
+    return record[3] if len(record) == 4 else 0
 
 
 def encode_record(record: Record) -> bytes:

@@ -1,4 +1,4 @@
-"""Scores of sorted sets: how they are read, written, and ordered.
+"""Scores of sorted sets: how they are read and ordered.
 
 In the tree of ranks a key begins with 8 bytes that sort as the number does, and the member follows. So
 both are compared as bytes, which is quick.
@@ -11,7 +11,7 @@ import re
 import struct
 from typing import Final
 
-from balsadb.doubles import parse_plain, shortest
+from balsadb.doubles import parse_plain
 
 _DOUBLE: Final = struct.Struct(">d")
 _pack: Final = _DOUBLE.pack
@@ -42,11 +42,6 @@ def parse_score(text: bytes) -> float | None:
         except OverflowError:
             return -math.inf if text[:1] == b"-" else math.inf
     return None
-
-
-def format_score(score: float) -> bytes:
-    """Return the shortest text that reads back as the same number, in the form that Redis gives it."""
-    return shortest(score)
 
 
 def score_prefix(score: float) -> bytes:

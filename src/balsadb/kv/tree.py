@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from balsadb.compiled import mypyc_attr
 from balsadb.errors import InvariantError
@@ -29,9 +29,7 @@ from balsadb.kv.pages import (
     make_branch,
     make_leaf,
 )
-
-if TYPE_CHECKING:
-    from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.record_space import RecordSpace
 
 LEAF_ITEMS: Final = 64
 """Items of a leaf."""
@@ -64,7 +62,7 @@ class Tree:
 
     __slots__ = ("_collection", "_space", "_which")
 
-    def __init__(self, space: Keyspace, collection: Collection, which: int = 0) -> None:
+    def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
         self._space = space
         self._collection = collection
         self._which = which

@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.checkpoint import Base
 from balsadb.kv.machine import StateMachine
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 from balsadb.raft.entry import payload_of
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.limits import ReplicaOptions

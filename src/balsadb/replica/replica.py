@@ -10,10 +10,10 @@ from balsadb.kv.checkpoint import Base, Checkpoint
 from balsadb.kv.features import NEWEST
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.observed import Stopwatch
+from balsadb.kv.records import Record
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
 from balsadb.kv.sessions import Sessions
-from balsadb.kv.store import Record
 from balsadb.raft.messages import Message, Propose
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.doubles import shortest
 from balsadb.kv.reply import (
     OK,
     Distinct,
@@ -19,7 +20,6 @@ from balsadb.kv.reply import (
     Status,
     Text,
 )
-from balsadb.kv.scores import format_score
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
@@ -70,7 +70,7 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
         case int():
             parts.append(b":%d\r\n" % reply)
         case float():
-            text = format_score(reply)
+            text = shortest(reply)
             parts.append(b",%b\r\n" % text if resp3 else b"$%d\r\n%b\r\n" % (len(text), text))
         case Status():
             parts.append(b"+%b\r\n" % reply.text.translate(_LINE_ENDS))

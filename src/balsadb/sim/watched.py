@@ -9,8 +9,8 @@ from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.checkpoint import Base
 from balsadb.kv.machine import Outcome, StateMachine
 from balsadb.kv.observed import Publication
+from balsadb.kv.records import Record
 from balsadb.kv.sessions import Sessions
-from balsadb.kv.store import Record
 from balsadb.raft.types import NodeId
 from balsadb.sim.checkers.witness import AppliedOrder
 

@@ -24,8 +24,7 @@ from balsadb.errors import StorageError, UsageError
 from balsadb.kv.bookkeeping import Bookkeeping, encode_bookkeeping, version_of
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.hashes import has_deadlines
-from balsadb.kv.records import decode_record
-from balsadb.kv.store import deadline_of
+from balsadb.kv.records import deadline_of, decode_record
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup import BackupReader, Summary, open_backup, verify_backup
 from balsadb.storage.checkpoint_batch import stored_name

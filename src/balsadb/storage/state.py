@@ -37,8 +37,7 @@ from balsadb.errors import DataError, LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping, decode_bookkeeping
 from balsadb.kv.names import is_page
 from balsadb.kv.patches import read_records, whole_records
-from balsadb.kv.records import decode_deadline, decode_record
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record, decode_deadline, decode_record
 from balsadb.raft.types import Index
 from balsadb.storage.checkpoint_batch import (
     BOOKKEEPING,

@@ -19,7 +19,7 @@ COLLECTIONS = (
         "a copy of a page is written as a patch of nothing",
         "C1",
         "kv/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
-        ("kv.keyspace:Keyspace.write_page", "page.patchable = False", "pass"),
+        ("kv.record_space:RecordSpace.write_page", "page.patchable = False", "pass"),
     ),
     scripted(
         "a patch loses the edits from before a start",

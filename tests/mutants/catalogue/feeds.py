@@ -102,7 +102,7 @@ FEED_BUGS = (
         "S5",
         20,
         (
-            "kv.commands.scripting:_run",
+            "kv.commands.scripting:_run_inside",
             "return Refusal(error.text)",
             "space.observed.messages += inner.observed.messages; return Refusal(error.text)",
         ),
@@ -113,9 +113,9 @@ FEED_BUGS = (
         "S5",
         20,
         (
-            "kv.commands.scripting:_run",
+            "kv.commands.scripting:_run_inside",
             "return Refusal(error.text)",
-            "space.commit(inner, changes); return Refusal(error.text)",
+            "space.commit(); return Refusal(error.text)",
         ),
         focus=FEEDS,
     ),

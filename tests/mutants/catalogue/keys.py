@@ -32,13 +32,13 @@ KEYS = (
         "a hint is believed without a look at the key",
         "C1",
         f"{_EXPIRING}::test_an_overwritten_key_does_not_go_at_its_former_deadline",
-        ("kv.keyspace:Keyspace.expire", "if own_ms == deadline_ms or", "if True or"),
+        ("kv.expiring_keys:ExpiringKeys._expire_key", "if own_ms == deadline_ms or", "if True or"),
     ),
     scripted(
         "a key whose deadline was put off loses its hint",
         "S6",
         f"{_EXPIRING}::test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due",
-        ("kv.keyspace:Keyspace.expire", "if is_later:", "if False:"),
+        ("kv.expiring_keys:ExpiringKeys._expire_key", "if is_later:", "if False:"),
     ),
     scripted(
         "KEEPTTL is ignored",

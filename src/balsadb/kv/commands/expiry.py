@@ -9,9 +9,9 @@ from balsadb.kv.command import Command, Handler, Kind
 from balsadb.kv.commands.numbers import fits, integer
 from balsadb.kv.commands.options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.records import deadline_of
 from balsadb.kv.refusals import NOT_AN_INTEGER, Refused, invalid_expire_time
 from balsadb.kv.reply import OK, Refusal, Reply
-from balsadb.kv.store import deadline_of
 
 _NO_KEY: Final = -2
 _NO_DEADLINE: Final = -1

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
 
 INTEGER_MIN: Final = -(2**63)
 INTEGER_MAX: Final = 2**63 - 1
@@ -29,8 +32,9 @@ def integer(text: bytes) -> int | None:
     """
     size = len(text)
     if 0 < size <= _SHORT_BYTES_MAX and (size == 1 or text[0] != _ZERO):
-        value = 0
-        for digit in text:
+        value: i64 = 0
+        for place in range(size):
+            digit: i64 = text[place]
             if not _ZERO <= digit <= _NINE:
                 break
             value = 10 * value + digit - _ZERO
@@ -41,5 +45,5 @@ def integer(text: bytes) -> int | None:
     digits = text[1:] if text[:1] == b"-" else text
     if not digits.isdigit() or (digits[:1] == b"0" and text != b"0"):
         return None
-    value = int(text)
-    return value if INTEGER_MIN <= value <= INTEGER_MAX else None
+    long = int(text)
+    return long if INTEGER_MIN <= long <= INTEGER_MAX else None

@@ -16,6 +16,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
+from balsadb.kv.features import TYPES
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import CHANGE_BYTES_MAX
 from balsadb.kv.lua.execution import Program, ScriptError
@@ -38,7 +39,6 @@ from balsadb.kv.reply import (
     Text,
 )
 from balsadb.kv.scripts import Scripts
-from balsadb.kv.store import OverlayStore
 
 _scripting = Family("scripting", "scripting")
 
@@ -62,6 +62,9 @@ _start_collecting: Final = gc.enable
 READS: Final = 1
 WRITES: Final = 2
 """Values of `Keyspace.scripting`."""
+DIRECT: Final[dict[bytes, Command]] = {}
+"""What a script that may write can always run, by name; `kv.execution` fills it from the table."""
+_TYPES: Final = TYPES
 
 
 class _Exhausted(Exception):
@@ -71,15 +74,26 @@ class _Exhausted(Exception):
 class _Commands(Host):
     """Runs the commands of one script, in its transaction."""
 
-    def __init__(self, space: Keyspace, inner: Keyspace) -> None:
+    def __init__(self, space: Keyspace, inner: Keyspace, known: dict[bytes, Command]) -> None:
+        self._known = known
         self._space = space
         self._inner = inner
+        is_watched = inner.asker is not None or inner.events != 0 or inner.observed.tracking
+        self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
+        """True when a command in `DIRECT` needs nothing but its handler."""
 
     def forms(self) -> Forms:
         return _FORMS
 
     def call(self, words: list[bytes]) -> Reply:
-        reply = self._inner.inside(self._inner, words, _NOT_IN_SCRIPT)
+        inner, command = self._inner, self._find(words[0]) if self._is_direct else None
+        if command is None or command.handler is None or not command.check_arity(len(words)):
+            reply = inner.inside(inner, words, _NOT_IN_SCRIPT)
+        else:
+            try:
+                reply = command.handler(inner, words)
+            except Refused as refused:
+                reply = refused.refusal
         if reply is None or isinstance(reply, (bytes, int)) or reply is _OK:
             return reply
         if reply is OVER_BUDGET:
@@ -89,6 +103,16 @@ class _Commands(Host):
         if isinstance(reply, Keyed):
             return [[key, value] for key, value in reply.pairs]
         return 0 if isinstance(reply, Receipt) else reply
+
+    def _find(self, name: bytes) -> Command | None:
+        """Look a name up. The very object that the script has for it is found sooner than an equal one."""
+        command = self._known.get(name)
+        if command is None and (command := DIRECT.get(name)) is not None:
+            self._known[name] = command
+        return command
+
+    def is_ok(self, reply: object) -> bool:
+        return reply is _OK
 
     def looked(self) -> int:
         found, self._inner.looked = self._inner.looked, 0
@@ -138,13 +162,20 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
     if program.flags is not None and b"no-writes" not in program.flags and reads_only:
         return _WRITES_IN_READ
     reads_only = reads_only or (program.flags is not None and b"no-writes" in program.flags)
-    changes = OverlayStore(space.records)
-    inner = space.within(changes)
-    inner.position, inner.scripting = space.position, READS if reads_only else WRITES
+    inner = space.begin()
+    inner.scripting = READS if reads_only else WRITES
+    try:
+        return _run_inside(space, inner, program, argv, number)
+    finally:
+        space.end()
+
+
+def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
+    """Run a program with so many keys in a transaction that has begun, and commit that unless it fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
     try:
-        reply: Reply = program.run(_Commands(space, inner), keys, arguments, steps)
+        reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
     except ScriptError as error:
         space.spent += inner.spent  # the work was done, though in vain
         return Refusal(error.text)
@@ -155,7 +186,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
         if space.in_transaction:
             space.steps += min(steps, program.steps)
     space.spend(inner.spent)
-    space.commit(inner, changes)
+    space.commit()
     return reply
 
 

@@ -7,9 +7,9 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
 from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.records import StringRecord
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import OK, Refusal, Reply
-from balsadb.kv.store import StringRecord
 
 _hyperloglog = Family("hyperloglog")
 _NO_SKETCH: Final = Refusal(b"WRONGTYPE Key is not a valid HyperLogLog string value.")

@@ -6,6 +6,7 @@ import math
 from functools import partial
 from typing import Final
 
+from balsadb.doubles import shortest
 from balsadb.kv.commands.arguments import (
     check_items,
     slice_bounds,
@@ -23,7 +24,7 @@ from balsadb.kv.pages import SORTED_SET, Collection
 from balsadb.kv.ranking import TREES, Ranking
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import NullArray, Pairs, Refusal, Reply
-from balsadb.kv.scores import format_score, parse_score
+from balsadb.kv.scores import parse_score
 
 _zset = Family("sorted-set")
 
@@ -583,7 +584,7 @@ def zscan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some members with their scores, and a cursor for the next ones."""
     cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:])
     then, items = scan_tree(space, space.collection(argv[1], SORTED_SET), cursor, options)
-    return [then, [word for member, score in items for word in (member, format_score(score))]]
+    return [then, [word for member, score in items for word in (member, shortest(score))]]
 
 
 COMMANDS: Final = _zset.commands

@@ -8,9 +8,9 @@ from balsadb.kv.command import Command, Kind
 from balsadb.kv.commands.options import parse_options
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.records import Record
 from balsadb.kv.refusals import REPLY_TOO_LONG, VALUE_TOO_LONG, Refused, wrong_arity
 from balsadb.kv.reply import OK, Refusal, Reply
-from balsadb.kv.store import Record
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.lua.numbers import COUNTED
+from balsadb.kv.lua.numbers import COUNTED, number_at
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import Again, Table, Value
 
@@ -65,8 +65,9 @@ def length(run: Run, value: Value) -> float:
         return float(len(value))
     if not isinstance(value, dict):
         raise Again
-    size = float(len(value))
-    if not size or (value.get(size) is not None and value.get(size + 1.0) is None):
-        return size
+    size = len(value)
+    # An `int` finds the same element as its float, and sooner that there is none.
+    if not size or (value.get(number_at(size)) is not None and value.get(size + 1) is None):
+        return float(size)
     run.steps -= _SEARCH_STEPS
     return float(border(value))

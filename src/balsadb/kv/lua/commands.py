@@ -16,11 +16,14 @@ _CALL_STEPS: Final = 40
 """What a command costs at least."""
 
 
-def words_of(values: tuple[Value, ...]) -> list[bytes]:
-    """Return the words of a command."""
+def words_of(values: list[Value]) -> list[bytes]:
+    """Turn values into the words of a command, and return them."""
     if not values:
         raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
-    return [value if isinstance(value, bytes) else _word_of_number(value) for value in values]
+    for place in range(len(values)):
+        if not isinstance(values[place], bytes):
+            values[place] = _word_of_number(values[place])
+    return values
 
 
 def _word_of_number(value: Value) -> bytes:
@@ -38,10 +41,21 @@ def _ask(run: Run, words: list[bytes]) -> Any:
     return reply
 
 
-def call(run: Run, values: tuple[Value, ...]) -> Value:
+def call(run: Run, values: list[Value]) -> Value:
     """Do `redis.call`, which raises the error of a command."""
     run.steps -= _CALL_STEPS
+    return _result(run, _ask(run, words_of(values)))
+
+
+def call_as_statement(run: Run, values: list[Value]) -> None:
+    """Do the same, at the same price, where the script does not take the result."""
+    run.steps -= _CALL_STEPS
     reply = _ask(run, words_of(values))
+    if type(reply) is not int and not run.host.is_ok(reply):
+        _result(run, reply)
+
+
+def _result(run: Run, reply: Any) -> Value:
     if isinstance(reply, bytes) and len(reply) <= SHORT_BYTES_MAX:
         return reply
     if type(reply) is int:
@@ -54,7 +68,7 @@ def call(run: Run, values: tuple[Value, ...]) -> Value:
     return found
 
 
-def pcall(run: Run, values: tuple[Value, ...]) -> Value:
+def pcall(run: Run, values: list[Value]) -> Value:
     """Do `redis.pcall`, which returns it."""
     run.spend(_CALL_STEPS)
     try:

@@ -27,7 +27,7 @@ from balsadb.kv.lua.operations import GLOBAL_METATABLE, STRING_METATABLE
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.runtime import ipairs_of, pairs_of
 from balsadb.kv.lua.shortcuts import SHORTCUTS
-from balsadb.kv.lua.values import FrozenTable, GlobalTable, Value
+from balsadb.kv.lua.values import FrozenTable, Function, GlobalTable, Value
 
 _STEPS_A_SECOND: Final = 5_000_000
 
@@ -73,9 +73,12 @@ SINGLE: Final = frozenset(
     )
 )
 ITERATORS: Final = {base.pairs: "pairs_of", base.ipairs: "ipairs_of"}
-PACKED: Final = {redis.call: commands.call, redis.pcall: commands.pcall}
+LISTED: Final[dict[Function, tuple[Function, Function]]] = {
+    redis.call: (commands.call, commands.call_as_statement),
+    redis.pcall: (commands.pcall, commands.pcall),
+}
 SCRIPT: Final = Globals(
-    CONSTANTS, {b"KEYS": "run.keys", b"ARGV": "run.arguments"}, STRINGS, SINGLE, ITERATORS, SHORTCUTS, PACKED
+    CONSTANTS, {b"KEYS": "run.keys", b"ARGV": "run.arguments"}, STRINGS, SINGLE, ITERATORS, SHORTCUTS, LISTED
 )
 """What a script has that EVAL runs."""
 FUNCTION: Final = SCRIPT._replace(words={})

@@ -47,6 +47,10 @@ class Program:
     longest = 0
     """and the longest one in this process."""
 
+    def __init__(self) -> None:
+        self.commands: dict[bytes, Any] = {}
+        """What the host has found under the names of the program's commands."""
+
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
         """Return its reply. Raises ScriptError."""
         run = Run(host, steps)

@@ -387,16 +387,16 @@ class ExpressionWriter:
             words.insert(1, called)
             self.put(f"{target}yield from invoke({', '.join(words)})", site)
         elif is_known:
-            self.put(target + self.library_call(function, arguments), site)
+            self.put(target + self.library_call(function, arguments, not target), site)
         else:
             self.put(f"{target}{called}({', '.join(words)})", site)
         return is_known and function in self.known.single
 
-    def library_call(self, function: Value, arguments: list[str]) -> str:
+    def library_call(self, function: Value, arguments: list[str], is_statement: bool) -> str:
         """Return Python for the call of a function that is known."""
         known, constant = self.known, self.module.constant
-        if function in known.packed:
-            return f"{constant(known.packed[function])}(run, {packed(arguments)})"
+        if function in known.listed:
+            return f"{constant(known.listed[function][is_statement])}(run, [{', '.join(arguments)}])"
         if arguments and not arguments[-1].startswith("*"):
             function = known.shortcuts.get((function, len(arguments)), function)
         return f"{constant(function)}({', '.join(['run', *arguments])})"

@@ -70,6 +70,7 @@ class LibraryFunction(Program):
     """What FCALL runs."""
 
     def __init__(self, library: Library, name: bytes, found: Registered) -> None:
+        super().__init__()
         self.flags = found.flags
         self.described = Described(
             name, found.description, tuple(flag for flag in FLAGS if flag in found.flags)

@@ -28,8 +28,8 @@ class Globals(NamedTuple):
     """`pairs` and `ipairs`, and what loops over the same in Python."""
     shortcuts: Mapping[tuple[Function, int], Function]
     """What is called in the place of a function with so many arguments."""
-    packed: Mapping[Function, Function]
-    """The same for any number of them, which come in a tuple."""
+    listed: Mapping[Function, tuple[Function, Function]]
+    """The same for any number of them, which come in a list: where its result is taken, and where not."""
 
 
 class Module:

@@ -42,6 +42,10 @@ class Host:
         """Run a command and return its reply."""
         raise NotImplementedError
 
+    def is_ok(self, reply: object) -> bool:
+        """Tell whether a reply is known to say no more than OK."""
+        return False
+
     def looked(self) -> int:
         """Return how many items commands have looked at since this was called last."""
         return 0

@@ -20,6 +20,11 @@ _HEXADECIMAL: Final = re.compile(
 )
 
 
+def number_at(place: int) -> Value:
+    """Return a place from 1 on as a key: the very object that a table has, which it finds soonest."""
+    return COUNTED[place - 1] if place <= len(COUNTED) else float(place)
+
+
 def number_text(number: Value) -> bytes:
     """Return a number as Lua writes it: with up to 14 digits. Raises TypeError for anything else."""
     if not isinstance(number, float):
@@ -31,7 +36,8 @@ def number_text(number: Value) -> bytes:
 
 def number_word(number: float) -> bytes:
     """Return a number as a word of a command."""
-    return format_whole(number) or shortest(number)
+    whole = format_whole(number)
+    return shortest(number) if whole is None else whole
 
 
 def parse_number(text: bytes) -> float | None:

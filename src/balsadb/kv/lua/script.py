@@ -21,6 +21,7 @@ class Script(Program):
 
     def __init__(self, source: bytes) -> None:
         """Read it. Raises LuaSyntaxError with the text of the reply."""
+        super().__init__()
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
         self.flags, text = _flags(source)
         try:

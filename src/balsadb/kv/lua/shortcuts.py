@@ -10,7 +10,7 @@ from typing import Final
 
 from balsadb.kv.lua.arrays import border
 from balsadb.kv.lua.library import base, maths
-from balsadb.kv.lua.numbers import parse_number
+from balsadb.kv.lua.numbers import number_at, parse_number
 from balsadb.kv.lua.run import Run
 from balsadb.kv.lua.values import Function, Value
 
@@ -46,10 +46,12 @@ def _unpack_some(run: Run, table: Value, first: Value, last: Value) -> Value:
     return base.unpack(run, table, first, last)
 
 
-def _elements(run: Run, table: dict[Value, Value], first: int, last: int) -> tuple[Value, ...]:
+def _elements(run: Run, table: dict[Value, Value], first: int, last: int) -> Value:
     if last:
         run.spend(base.UNPACK_STEPS * (last - first + 1))
-    return tuple([table.get(float(number)) for number in range(first, last + 1)])
+    if first == last:
+        return (table.get(number_at(first)),)
+    return tuple([table.get(number_at(number)) for number in range(first, last + 1)])
 
 
 SHORTCUTS: Final[dict[tuple[Function, int], Function]] = {

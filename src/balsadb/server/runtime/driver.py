@@ -18,7 +18,7 @@ from typing import Final, NoReturn, Protocol
 from balsadb.errors import BalsaError, EntriesLost, ProtocolError, StorageError
 from balsadb.kv.checkpoint import Checkpoint
 from balsadb.kv.observed import Publication
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.deadlines import REFILL_HINTS
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 from balsadb.replica.prefetch import Prefetch
 
 SHORT_KEYS_MAX: Final = 64

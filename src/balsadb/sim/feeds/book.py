@@ -8,7 +8,7 @@ from typing import TypeAlias
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.machine import Outcome
 from balsadb.kv.observed import Publication
-from balsadb.kv.store import Record
+from balsadb.kv.records import Record
 from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, elements_in

@@ -17,11 +17,11 @@ VERSION: Final = 7, 4, 1
 
 
 def call(run: Run, *values: Value) -> Value:
-    return commands.call(run, values)
+    return commands.call(run, list(values))
 
 
 def pcall(run: Run, *values: Value) -> Value:
-    return commands.pcall(run, values)
+    return commands.pcall(run, list(values))
 
 
 def error_reply(run: Run, *values: Value) -> Value:
@@ -85,7 +85,7 @@ def set_repl(run: Run, *values: Value) -> Value:
 
 
 def acl_check_cmd(run: Run, *values: Value) -> Value:
-    allowed = run.host.may(commands.words_of(values))
+    allowed = run.host.may(commands.words_of(list(values)))
     if allowed is None:
         raise LuaError(error_table(b"ERR Invalid command passed to redis.acl_check_cmd()"))
     return TRUE if allowed else FALSE
