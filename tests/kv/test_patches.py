@@ -13,11 +13,14 @@ from balsadb.kv.bookkeeping import decode_bookkeeping
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.delta import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.features import TYPES
+from balsadb.kv.limits import VALUE_BYTES_MAX
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
 from balsadb.kv.names import is_page, is_patch
+from balsadb.kv.pages import Leaf
 from balsadb.kv.records import encode_record
 from balsadb.kv.tree import NODE_BYTES
+from balsadb.storage.backup import verify_backup, write_backup
 from balsadb.storage.checkpoint_batch import stored_key
 from balsadb.storage.state import StateStore
 from kv.test_element_costs import VALUE, filled, member
@@ -175,3 +178,45 @@ def test_a_damaged_patch_stops_the_node_with_a_sentence(damage: bytes) -> None:
     node.base.records[name] = data[:12] + damage
     with pytest.raises(LocalFault, match="the patch of a page"):
         node.base.get(name[:-1])
+
+
+@pytest.mark.parametrize("pattern", [b"*", b"a*", b"\xff*"])
+@pytest.mark.parametrize("change", [[b"HSET", b"key", member(50), VALUE], [b"DEL", b"key"]])
+def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk(pattern, change) -> None:
+    results = []
+    for writes in (True, False):
+        node = Node(MemoryBase(), 2**26)
+        strings = [[b"SET", key, b""] for key in (b"a", b"ab", b"b", b"\xff", b"\xff\xff")]
+        for commands in [filled("hash", ELEMENTS), *strings], [change]:
+            apply(node.machine, *commands)
+            if writes:
+                node.write()
+        replies = apply(node.machine, [b"EVAL", b"return redis.call('KEYS', ARGV[1])", b"0", pattern])
+        results.append((replies, node.machine.take_steps()))
+    assert results[0] == results[1]
+    assert len(results[0][0][0]) >= 2
+    assert results[0][1] < 150, "pages are no keys"
+
+
+def test_the_largest_elements_have_short_patches_and_come_through_a_backup(tmp_path) -> None:
+    store = StateStore(str(tmp_path / "state"))
+    try:
+        node, word = Node(store, 2**26), b"z" * VALUE_BYTES_MAX
+        apply(node.machine, [b"ZADD", b"alone", b"0", word], [b"HSET", b"key", b"a", b"", word, b""])
+        node.write()
+        apply(node.machine, *[[b"HSET", b"key", word, b"%d" % number] for number in range(3)])
+        node.restart()
+        assert node.machine.read([b"HGET", b"key", word]) == b"2"
+        leaf = next(
+            page for _, (page, *_) in store.sorted_items() if isinstance(page, Leaf) and word in page.keys
+        )
+        for _ in range(1_000):
+            leaf.replace(0, b"")
+        assert not leaf.patchable
+        summary = write_backup(str(tmp_path / "backup"), store, created_ms=1)
+    finally:
+        store.close()
+    assert verify_backup(str(tmp_path / "backup")) == summary
+    longer = b"return redis.call('HSET', 'other', string.rep('z', %d), '')" % (VALUE_BYTES_MAX + 1)
+    [refusal] = apply(Node(MemoryBase(), 2**26).machine, [b"EVAL", longer, b"0"])
+    assert b"exceeds maximum allowed size" in refusal.text

@@ -461,14 +461,16 @@ class Keyspace(RecordSpace):
 
     # -------------------------------------------------------------------- scans
 
-    def slice(self, start: bytes, count: int) -> tuple[list[bytes], bytes | None, int]:
-        """Return keys from `start` on, out of the next `count`, where to go on, and how many were looked at.
+    def slice(self, start: bytes, count: int, prefix: bytes = b"") -> tuple[list[bytes], bytes | None, int]:
+        """Return keys with a prefix from `start` on, out of the next `count`, and where to go on.
 
-        For reads alone.
+        Also how many they are with those that are due. Where a slice ends differs between replicas, and so
+        does what stands behind the keys; the sum of these numbers does not.
         """
         found, then = self.records.slice(self.name(start), count)
-        end = self._end
-        keys = [self.key(name) for name, deadline in found if name < end and not self.is_due(deadline)]
+        end = end_of(self.name(prefix)) if prefix else self._end
+        found = [one for one in found if one[0] < end]
+        keys = [self.key(name) for name, deadline in found if not self.is_due(deadline)]
         return keys, self.key(then) if then is not None and then < end else None, len(found)
 
     def last_key(self) -> bytes | None:

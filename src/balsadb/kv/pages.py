@@ -28,6 +28,8 @@ PATCH_SHARE: Final = 8
 all of the patch again, so with about this part the sum of both is smallest."""
 EDIT_BYTES: Final = 16
 """What an edit counts for in that besides its bytes: to read a leaf is to make all its edits again."""
+_PATCH_BYTES_MAX: Final = 4_096
+"""For a leaf of one large item."""
 
 HASH: Final = 1
 LIST: Final = 2
@@ -192,7 +194,8 @@ class Leaf(Page):
 
     def _note(self, edit: list[Any], size: int) -> None:
         self._edits += 1
-        if len(self._patch) + size + EDIT_BYTES * self._edits > self.size // PATCH_SHARE:
+        room = min(self.size // PATCH_SHARE, _PATCH_BYTES_MAX)
+        if len(self._patch) + size + EDIT_BYTES * self._edits > room:
             self.patchable, self._patch = False, b""
         else:
             self._patch += _ENCODER.encode(edit)

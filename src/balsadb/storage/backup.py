@@ -18,6 +18,7 @@ import os
 import struct
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import takewhile
 from typing import BinaryIO, Final, Protocol, TypeAlias
 
 import google_crc32c
@@ -44,7 +45,9 @@ BLOCK_BYTES: Final = 256 * 1024
 PAIR_BYTES: Final = 11
 """What MessagePack adds to a key and a value, at most."""
 BLOCK_BYTES_MAX: Final = BLOCK_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024
-"""No block is longer: a reader takes no more memory for one, whatever a damaged length says."""
+"""No block of strings is longer: a reader takes no more memory for one, whatever a damaged length says."""
+TYPED_BLOCK_BYTES_MAX: Final = 1 << 30
+"""The same where there may be collections. A page may have several words of the greatest length."""
 
 _HEADER: Final = struct.Struct("<8sIII")
 _BLOCK: Final = struct.Struct("<II")
@@ -253,12 +256,13 @@ class BackupReader:
 
     def blocks(self) -> Iterator[list[Pair]]:
         """Yield the pairs block by block, each checked, and check the whole file at the end."""
+        bytes_max = TYPED_BLOCK_BYTES_MAX if self.info.state_version == RECORDS_VERSION else BLOCK_BYTES_MAX
         while True:
             start = self._at
             length, checksum = _BLOCK.unpack(self._take(_BLOCK.size, "a block"))
             if length == 0:
                 break
-            if length > BLOCK_BYTES_MAX:
+            if length > bytes_max:
                 raise self._damage(start, f"a block of {length} bytes is announced")
             body = self._take(length, "a block")
             if google_crc32c.extend(self._seed, body) != checksum:
@@ -308,8 +312,9 @@ class BackupReader:
         self.summary = Summary(self.info, self._at, checksum)
 
     def _take(self, length: int, what: str) -> bytes:
+        sizes = (min(BLOCK_BYTES_MAX, length - start) for start in range(0, length, BLOCK_BYTES_MAX))
         try:
-            data = self._file.read(length)
+            data = b"".join(takewhile(bool, map(self._file.read, sizes)))
         except OSError as error:
             raise StorageError(f"{self._path}: could not read: {error.strerror or error}") from error
         if len(data) != length:

@@ -104,18 +104,13 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
     looked = size = 0
     position: bytes | None = glob.prefix
     while position is not None and looked <= KEYS_MAX:
-        some, position, count = space.slice(position, KEYS_MAX + 1 - looked)
-        looked += count
-        space.looked += count
-        for key in some:
-            size += len(key)
-            if size > KEYS_BYTES_MAX:
-                return _TOO_MANY
-            if not key.startswith(glob.prefix):
-                return found
-            if glob.matches(key):
-                found.append(key)
-    return found if position is None and looked <= KEYS_MAX else _TOO_MANY
+        some, position, count = space.slice(position, KEYS_MAX + 1 - looked, glob.prefix)
+        size += sum(len(key) for key in some)
+        looked = looked + count if size <= KEYS_BYTES_MAX else KEYS_MAX + 1
+        if looked <= KEYS_MAX:
+            found += [key for key in some if glob.matches(key)]
+    space.looked += looked  # a script pays the same on all replicas (rule S4)
+    return found if looked <= KEYS_MAX else _TOO_MANY
 
 
 def random_key(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.lua.failure import LuaError
-from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX
+from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX, WORD_BYTES_MAX
 from balsadb.kv.lua.numbers import number_word
 from balsadb.kv.lua.replies import error_table, from_reply
 from balsadb.kv.lua.run import Run
@@ -21,8 +21,11 @@ def words_of(values: list[Value]) -> list[bytes]:
     if not values:
         raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
     for place in range(len(values)):
-        if not isinstance(values[place], bytes):
-            values[place] = _word_of_number(values[place])
+        value = values[place]
+        if not isinstance(value, bytes):
+            values[place] = _word_of_number(value)
+        elif len(value) > WORD_BYTES_MAX:
+            raise LuaError(error_table(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)"))
     return values
 
 

@@ -27,6 +27,8 @@ DEPTH_MAX: Final = 2_000
 LIBRARY_CALL_DEPTH: Final = 10
 """What a call counts for that a library function or a metamethod makes: 200 of them are possible, as in
 Lua."""
+WORD_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Length of a word of a command that it gives, as for clients."""
 REPLY_DEPTH_MAX: Final = 100
 """Tables inside one another that a script may return."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
