@@ -102,11 +102,11 @@ def test_a_scan_at_a_revision_and_the_changes_behind_it_have_each_key_once(clust
     cluster.wait_ready()
     with BlockingClerk(cluster.servers, decode_responses=True) as clerk:
         before = {f"k:{number:03}" for number in range(300)}
-        clerk.mset(dict.fromkeys([*before, "other"], "old"))
+        clerk.mput(dict.fromkeys([*before, "other"], "old"))
         revision = clerk.revision()
         clerk.put("k:new", "new")
         for part in range(3):  # more than one answer looks at
-            clerk.mset({f"other:{part}:{number}": "" for number in range(6_000)})
+            clerk.mput({f"other:{part}:{number}": "" for number in range(6_000)})
         clerk.put("k:000", "new")
         scanned = []
         for key in clerk.scan("k:*", count=50, at=revision):
