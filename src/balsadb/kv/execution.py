@@ -380,6 +380,8 @@ def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> Refusal | None:
 def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
     """Tell whether commands run a script that may take long."""
     for argv in commands:
+        if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
+            continue  # nearly always
         command = lookup(argv[0]) if argv else None
         if command is _ONCE and len(argv) > ONCE_WORDS:
             argv = argv[ONCE_WORDS:]

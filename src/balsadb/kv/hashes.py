@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from typing import Any, Final
 
-from balsadb.kv.pages import HASH, Collection, Value, make_leaf
+from balsadb.kv.pages import HASH, Collection, Value, empty_leaf
 from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.tree import ABSENT, Tree
 
@@ -77,7 +77,7 @@ class Hash:
             Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
         if deadline_ms:
             if not self.expires:
-                self._collection.roots.append(make_leaf([], []))
+                self._collection.roots.append(empty_leaf())
                 self._collection.measure()
             Tree(self._space, self._collection, DEADLINES).add(_DEADLINE.pack(deadline_ms) + field)
         return new

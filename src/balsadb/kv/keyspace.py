@@ -24,7 +24,7 @@ from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, pages_of
 from balsadb.kv.observed import Observed, Publication
 from balsadb.kv.overlay import OverlayStore
-from balsadb.kv.pages import Collection, Leaf, Node, Page, Value, make_leaf
+from balsadb.kv.pages import Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.records import Record, StringRecord, deadline_of
 from balsadb.kv.refusals import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
@@ -370,7 +370,7 @@ class Keyspace(RecordSpace):
         if self.collection(key, kind) is None:
             if len(key) > KEY_BYTES_MAX:
                 raise Refused(KEY_TOO_LONG)
-            roots: list[Node] = [make_leaf([], []) for _ in range(trees)]
+            roots: list[Node] = [empty_leaf() for _ in range(trees)]
             self._set(name, Collection(kind, roots), 0)
         self.observed.note(name, self.position)
         page = self.own_page(name)
@@ -407,7 +407,7 @@ class Keyspace(RecordSpace):
             self.records.drop([pages_of(self.generation, collection.birth)], collection.pages)
             self.count_pages(-collection.pages)
         collection.birth = collection.pages = 0
-        collection.roots[:] = [make_leaf([], []) for _ in range(trees)]
+        collection.roots[:] = [empty_leaf() for _ in range(trees)]
         collection.measure()
         return collection
 

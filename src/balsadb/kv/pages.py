@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from balsadb.compiled import mypyc_attr
 from balsadb.errors import LocalFault
 
 ITEM_BYTES: Final = 64
@@ -38,6 +39,9 @@ SORTED_SET: Final = 4
 STREAM: Final = 5
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
+_NOTHING: Final[list[Any]] = []
+"""Stands for empty lists of pages, which are replaced and never filled. There are two in each small list or
+set, and the collector of garbage would look at them."""
 _INSERT: Final = 0
 _REPLACE: Final = 1
 _DELETE: Final = 2
@@ -49,6 +53,7 @@ _COUNTS: Final = msgspec.msgpack.Decoder(list[int])
 _UNREADABLE: Final = msgspec.MsgspecError, ValueError, TypeError, LookupError, OverflowError, RecursionError
 
 
+@mypyc_attr(acyclic=True)
 class Page:
     """A value of a record that is not a string. Only code that got it from `own` may change it."""
 
@@ -92,6 +97,7 @@ class Page:
         return Sealed(self.encode(), False, self.size)
 
 
+@mypyc_attr(acyclic=True)
 class Sealed(Page):
     """A page or its patch, encoded for a checkpoint."""
 
@@ -129,6 +135,7 @@ def weight(value: Any) -> int:
     return 0
 
 
+@mypyc_attr(acyclic=True)
 class Leaf(Page):
     """Items in their order. A list has no keys, a set has no values."""
 
@@ -146,7 +153,8 @@ class Leaf(Page):
 
     def copy(self) -> Leaf:
         """Return a leaf that can be changed while this one stays."""
-        copy = Leaf(self.keys.copy(), self.values.copy(), self.size)
+        keys, values = self.keys, self.values
+        copy = Leaf(keys.copy() if keys else _NOTHING, values.copy() if values else _NOTHING, self.size)
         copy.patchable, copy._patch, copy._edits = self.patchable, self._patch, self._edits
         return copy
 
@@ -163,10 +171,10 @@ class Leaf(Page):
         """Insert an item. None stands for no key, or no value."""
         size = ITEM_BYTES
         if key is not None:
-            self.keys.insert(at, key)
+            self.keys = _inserted(self.keys, at, key)
             size += len(key)
         if value is not None:
-            self.values.insert(at, value)
+            self.values = _inserted(self.values, at, value)
             size += weight(value)
         self.size += size
         if self.patchable:
@@ -224,6 +232,13 @@ class Leaf(Page):
         self.patchable, self._patch, self._edits = True, patch[len(_ARRAY) + 2 :], len(edits)
 
 
+def _inserted(items: list[Any], at: int, item: Any) -> list[Any]:
+    if not items:
+        return [item]
+    items.insert(at, item)
+    return items
+
+
 def _weight_of_items(keys: list[bytes], values: list[Any]) -> int:
     """Return the bytes that items of a leaf take in memory."""
     size = ITEM_BYTES * (len(keys) or len(values)) + sum(len(key) for key in keys)
@@ -232,9 +247,15 @@ def _weight_of_items(keys: list[bytes], values: list[Any]) -> int:
 
 def make_leaf(keys: list[bytes], values: list[Any]) -> Leaf:
     """Return a leaf of items, measured."""
-    return Leaf(keys, values, PAGE_BYTES + _weight_of_items(keys, values))
+    return Leaf(keys or _NOTHING, values or _NOTHING, PAGE_BYTES + _weight_of_items(keys, values))
 
 
+def empty_leaf() -> Leaf:
+    """Return a leaf without items."""
+    return Leaf(_NOTHING, _NOTHING, PAGE_BYTES)
+
+
+@mypyc_attr(acyclic=True)
 class Branch(Page):
     """What is known of the children: the first one's least key is empty, since nothing sorts before it."""
 
@@ -291,6 +312,7 @@ def make_branch(numbers: list[int], firsts: list[bytes], counts: list[int]) -> B
 Node: TypeAlias = Leaf | Branch
 
 
+@mypyc_attr(acyclic=True)
 class Collection(Page):
     """The value of a key that is a hash, a list, a set, a sorted set or a stream."""
 
@@ -307,7 +329,7 @@ class Collection(Page):
         """Number of the next page. None is used twice."""
         self.pages = 0
         """How many there are."""
-        self.extra: list[Any] = []
+        self.extra = _NOTHING
         """What the kind keeps besides its items."""
         self.size = size
         self.patchable = False
@@ -366,7 +388,7 @@ def _page(plain: list[Any]) -> Page:
     _, kind, roots, birth, next_number, pages, extra = plain
     found = Collection(kind, [_node(root) for root in roots])
     found.birth, found.next_number, found.pages = birth, next_number, pages
-    found.extra = extra
+    found.extra = extra or _NOTHING
     found.measure()
     return found
 

@@ -11,7 +11,7 @@ import struct
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.kv.commands.numbers import integer
-from balsadb.kv.pages import Collection, make_leaf
+from balsadb.kv.pages import Collection, empty_leaf
 from balsadb.kv.tree import ABSENT, Tree
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def previous_id(id: bytes) -> bytes | None:
 
 def begin(collection: Collection) -> None:
     """Make a new collection a stream without entries."""
-    collection.extra[:] = [FIRST, FIRST, 0, []]
+    collection.extra = [FIRST, FIRST, 0, []]
     collection.measure()
 
 
@@ -209,7 +209,7 @@ class Stream:
         used = {group[ROOT] for group in self.groups}
         root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
         if root == len(roots):
-            roots += [make_leaf([], []), make_leaf([], [])]
+            roots += [empty_leaf(), empty_leaf()]
         self.groups.append([name, delivered, read, root, []])
         self._collection.measure()
 

@@ -26,6 +26,7 @@ from balsadb.kv.pages import (
     Leaf,
     Node,
     Page,
+    empty_leaf,
     make_branch,
     make_leaf,
 )
@@ -308,7 +309,7 @@ class Tree:
     def _lower(self, root: Branch) -> None:
         """Put the only child in the place of the root, unless it would soon be split again."""
         if not root.numbers:
-            self._set_root(make_leaf([], []))
+            self._set_root(empty_leaf())
         elif len(root.numbers) == 1:
             name = self._name(root.numbers[0])
             child = self._page(name)

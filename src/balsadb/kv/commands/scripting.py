@@ -243,12 +243,14 @@ def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
         function = space.libraries.find(argv[1])
         return function is not None and (not function.longest or function.longest > _LONG_STEPS)
     if command.name == b"EVAL":
-        return space.scripts.longest(argv[1]) > _LONG_STEPS
-    return space.scripts.longest(argv[1]) > _LONG_STEPS and _is_long(space.scripts, argv[1].lower())
+        return not is_short(space.scripts, argv[1])
+    sha = argv[1].lower()
+    return sha in space.scripts and not is_short(space.scripts, sha)
 
 
-def _is_long(scripts: Scripts, sha: bytes) -> bool:
-    return sha in scripts and scripts.longest(sha) > _LONG_STEPS
+def is_short(scripts: Scripts, word: bytes) -> bool:
+    """Tell whether a word is the text or SHA-1 of a script that has run here, and never for long."""
+    return scripts.longest(word) <= _LONG_STEPS
 
 
 _SHA_BYTES: Final = 40
