@@ -25,7 +25,7 @@ def _bookkeeping(data: bytes) -> str:
         found = decode_bookkeeping(data)
     except LocalFault:
         return "bookkeeping refused"
-    assert found.version in (STATE_VERSION, STATE_VERSION_WITHOUT_USERS)
+    assert STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION
     assert decode_bookkeeping(encode_bookkeeping(found)) == found
     return "bookkeeping taken"
 

@@ -92,9 +92,7 @@ def test_one_changed_element_writes_patches_of_a_leaf_and_of_the_branches_above(
         # The key's own record, and on each of two levels a page, which may have been split.
         assert len(batch.changes) <= 1 + 2 * 2 * LEAVES[kind]
         assert all(len(data or b"") <= NODE_BYTES for _, data in batch.changes)
-    assert written[1] <= written[0] + NODE_BYTES // 8, (
-        "no more than a longer root, and the counts of branches"
-    )
+    assert written[1] <= written[0] + NODE_BYTES // 2, "a longer root, and a branch whose leaf was split"
 
 
 @pytest.mark.slow

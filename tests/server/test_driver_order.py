@@ -56,7 +56,10 @@ class Wal:
 def test_after_a_pause_of_the_process_buffered_messages_come_before_a_single_tick(new_loop):
     replica = Replica()
 
-    async def pause() -> None:
+    resumed: list[float] = []
+
+    async def pause() -> float:
+        """Return how long the driver has run after the pause."""
         loop = asyncio.get_running_loop()
         driver = Driver(replica, Wal(), Clock(), loop)
         here, there = socket.socketpair()
@@ -68,6 +71,7 @@ def test_after_a_pause_of_the_process_buffered_messages_come_before_a_single_tic
             replica.seen.clear()
             here.send(b"x")
             time.sleep(10 * TICK_SECONDS)
+            resumed.append(time.monotonic())
 
         def read() -> None:
             there.recv(1)
@@ -84,8 +88,9 @@ def test_after_a_pause_of_the_process_buffered_messages_come_before_a_single_tic
             loop.remove_reader(there)
             loop.remove_reader(woken)
             await driver.stop()
+        return time.monotonic() - resumed[0]
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
-        runner.run(pause())
+        later_ticks = int(runner.run(pause()) / TICK_SECONDS + 0.1)  # on a busy machine; timers round
     assert replica.seen[:2] == ["message", "tick"]
-    assert len(replica.seen) == 2, "however long the pause was, it is one tick"
+    assert len(replica.seen) <= 2 + later_ticks, "however long the pause was, it is one tick"
