@@ -209,8 +209,10 @@ def _put(batch: Batch, name: bytes, cell: Cell) -> None:
     sealed = value.seal()
     if sealed.is_patch:
         batch.put(patch_name(name), encode_record((sealed.data, cell.index, cell.position)))
-    else:
+    elif cell.deadline_ms:
         batch.put(name, encode_record((sealed, cell.index, cell.position, cell.deadline_ms)))
+    else:
+        batch.put(name, encode_record((sealed, cell.index, cell.position)))
 
 
 def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:

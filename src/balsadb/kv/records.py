@@ -42,7 +42,7 @@ def encode_record(record: Record) -> bytes:
     value, position = record[0], record[2]
     if isinstance(value, Page):
         value, position = value.encode(), position | _PAGE
-    if len(record) == 3 or not record[3]:
+    if len(record) == 3:
         return _REVISION.pack(record[1], position) + value
     return _REVISION.pack(record[1], position | _EXPIRES) + _DEADLINE.pack(record[3]) + value
 
