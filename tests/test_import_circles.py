@@ -8,17 +8,6 @@ import grimp
 
 ALLOWED = {
     (
-        "server.clients.listener server.clients.connection server.clients.login_connection "
-        "server.clients.authentication server.clients.buffers server.clients.scheduler server.clients.sweeper"
-    ): (
-        "The listener makes connections, and they report to it and to its bookkeepers. Every command calls "
-        "these compiled classes, and a protocol would make the calls slow."
-    ),
-    "sim.world sim.server sim.log_disk sim.nemesis sim.clerks": (
-        "A server tells the world of every turn, in compiled calls. The others are made by one of the two "
-        "and act on the insides of servers."
-    ),
-    (
         "kv.lua.run kv.lua.runtime kv.lua.operations kv.lua.expressions kv.lua.arrays kv.lua.loops "
         "kv.lua.replies kv.lua.library.base kv.lua.library.coroutines kv.lua.library.json "
         "kv.lua.library.registration"

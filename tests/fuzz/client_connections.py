@@ -67,7 +67,7 @@ def talk(groups: list[bytes]) -> bytes:
         node.turn(_reply)
     assert transport.closed, "a connection stays open after the end of its input"
     connection.connection_lost(None)
-    assert node.listener.buffers.total_bytes == 0
+    assert node.registry.buffers.total_bytes == 0
     assert not node.requests
     return bytes(transport.sent)
 

@@ -192,6 +192,14 @@ def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
     assert not store.discarded.groups
 
 
+def test_a_flush_replaces_a_bounded_number_of_parts_however_large_memory_is():
+    store = DeltaStore(MemoryBase(), 0, 64 * 2**30)
+    for number in range(3 * delta.PARTS_MAX):
+        store.put(b"%d" % number, (b"", number, 0))
+    store.clear()
+    assert len(store.discarded.groups) <= delta.PARTS_MAX + 1
+
+
 def test_a_thousand_times_nothing_leaves_nothing_behind():
     """One entry may hold thousands of FLUSHALLs, and each made all of memory anew."""
     store = DeltaStore(MemoryBase(), 0, 1_000_000)

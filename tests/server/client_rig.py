@@ -1,4 +1,4 @@
-"""A listener without sockets and without a replica, for tests of what clients can make a node do."""
+"""A registry without sockets and without a replica, for tests of what clients can make a node do."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from balsadb.kv.reply import Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica.request import Request
 from balsadb.server.clients.connection import ClientConnection
-from balsadb.server.clients.listener import Listener
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.settings import Settings
 from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.runtime.clock import Clock
@@ -67,7 +67,7 @@ class Transport:
 
 
 class Rig:
-    """A listener over a replica that only keeps what it is asked for."""
+    """A registry over a replica that only keeps what it is asked for."""
 
     def __init__(self, clients_max: int = 10_000, **bounds: int) -> None:
         self.requests: list = []
@@ -81,8 +81,8 @@ class Rig:
         self.settings = Settings()
         self.events = 0
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
-        self.listener = Listener(driver, self, Clock(), clients_max, **bounds)
-        self.tracking = self.listener.tracking
+        self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)
+        self.tracking = self.registry.tracking
 
     def _submit(self, request, now_ms) -> None:
         request.order.held_bytes += request.size
@@ -94,7 +94,7 @@ class Rig:
     def connect(
         self, address: str = "127.0.0.1", kernel_bytes: int = 0
     ) -> tuple[ClientConnection, Transport]:
-        connection, transport = ClientConnection(self.listener), Transport(address, kernel_bytes)
+        connection, transport = ClientConnection(self.registry), Transport(address, kernel_bytes)
         transport.protocol = connection
         connection.connection_made(transport)
         return connection, transport
@@ -115,10 +115,10 @@ class Rig:
             assert request.answers > 0
             request.replies = [reply(request, at) for at in range(request.answers)]
             request.order.held_bytes -= request.size
-        self.listener.finished(answered)
-        self.listener.flush()
+        self.registry.finished(answered)
+        self.registry.flush()
 
     def pass_time(self, milliseconds: int) -> None:
-        """Let time pass, and the listener look for who is stuck or idle."""
+        """Let time pass, and the registry look for who is stuck or idle."""
         self.replica.now_ms += milliseconds
-        self.listener.sweeper.sweep(self.listener.sweeper.to_look_at())
+        self.registry.sweeper.sweep(self.registry.sweeper.to_look_at())

@@ -37,7 +37,7 @@ def time_enough(monkeypatch):
 
 def exhaust(rig: Rig) -> None:
     """Let others have had this turn."""
-    turns = rig.listener.scheduler
+    turns = rig.registry.scheduler
     turns.commands_processed = turns.commands_processed_max + TURN_COMMANDS_MAX
 
 
@@ -111,11 +111,11 @@ def test_a_sweep_looks_only_at_clients_that_may_hold_something():
     talking, begun = rig.connect(kernel_bytes=100)[0], rig.connect()[0]
     talking.data_received(b"PING\r\n")
     begun.data_received(b"*1\r\n")
-    rig.listener.flush()
-    looked_at = rig.listener.sweeper.to_look_at()
+    rig.registry.flush()
+    looked_at = rig.registry.sweeper.to_look_at()
     assert set(looked_at) == {talking, begun}
-    rig.listener.sweeper.sweep(looked_at)
-    assert rig.listener.sweeper.to_look_at() == [begun]
+    rig.registry.sweeper.sweep(looked_at)
+    assert rig.registry.sweeper.to_look_at() == [begun]
 
 
 def test_a_command_that_comes_byte_by_byte_is_given_up_although_something_always_comes():
@@ -137,7 +137,7 @@ def test_a_client_that_finishes_its_commands_slowly_is_kept():
         client.data_received(b"*1\r\n$4\r\nPI")
         rig.pass_time(STUCK_MS_MAX // 2)
         client.data_received(b"NG\r\n")
-        rig.listener.flush()
+        rig.registry.flush()
         rig.pass_time(STUCK_MS_MAX)
     assert not transport.closed
 
@@ -170,7 +170,7 @@ def test_a_little_that_thousands_do_not_read_counts_as_well(monkeypatch):
     assert not any(transport.closed for _, transport in clients)
     rig.pass_time(1_000)
     assert sum(transport.closed for _, transport in clients) == 11
-    assert rig.listener.buffers.total_bytes <= buffers.BUFFERED_BYTES_MAX
+    assert rig.registry.buffers.total_bytes <= buffers.BUFFERED_BYTES_MAX
 
 
 def test_values_that_wait_unencoded_count_each_once(monkeypatch):
@@ -198,7 +198,7 @@ def test_the_greatest_is_closed_and_the_others_stay(monkeypatch):
         great.data_received(bytes(INPUT_SLICE_BYTES))
     assert its.closed
     assert not any(transport.closed for _, transport in small)
-    assert rig.listener.buffers.total_bytes < 11 * 50_000
+    assert rig.registry.buffers.total_bytes < 11 * 50_000
 
 
 # ------------------------------------------------------------------------------ in which turn
@@ -213,17 +213,17 @@ def test_a_turn_takes_so_many_commands_and_the_rest_has_its_turn_later():
         client.data_received(PINGS)
     slice_max = INPUT_SLICE_BYTES // 6 + 1
     slice_late_max = LATE_SLICE_BYTES // 6 + 1
-    taken = rig.listener.scheduler.commands_processed
+    taken = rig.registry.scheduler.commands_processed
     assert taken <= TURN_COMMANDS_MAX + slice_max
     turns = 0
     while not all(transport.reading for _, transport in clients):
         assert rig.wakes, "somebody waits, and nothing brings the next turn"
-        before, rig.wakes = rig.listener.scheduler.commands_processed, 0
-        rig.listener.flush()
-        assert rig.listener.scheduler.commands_processed - before <= TURN_COMMANDS_MAX + slice_late_max
+        before, rig.wakes = rig.registry.scheduler.commands_processed, 0
+        rig.registry.flush()
+        assert rig.registry.scheduler.commands_processed - before <= TURN_COMMANDS_MAX + slice_late_max
         turns += 1
         assert turns < 10_000
-    rig.listener.flush()
+    rig.registry.flush()
     for _, transport in clients:
         assert transport.sent == b"+PONG\r\n" * 10_000
     assert turns >= 8 * 10_000 // (TURN_COMMANDS_MAX + slice_max)
@@ -238,7 +238,7 @@ def test_a_client_that_sends_little_is_not_kept_waiting_by_those_who_send_much(d
     client, transport = rig.connect()
     client.data_received(data)
     for _ in range(turns):
-        rig.listener.flush()
+        rig.registry.flush()
     assert transport.sent == b"+PONG\r\n"
     assert not any(its.reading for _, its in flood), "the flood is not over, and others were answered"
     assert not any(its.closed for _, its in flood)
@@ -252,7 +252,7 @@ def test_every_client_that_waits_has_its_share_before_another_one_has_two():
     for client, _ in clients:
         client.data_received(PINGS)
     for _ in range(20):
-        rig.listener.flush()
+        rig.registry.flush()
         shares = [len(transport.sent) for _, transport in clients]
         share = (LATE_SLICE_BYTES // 6 + 1) * len(b"+PONG\r\n")
         assert max(shares) - min(shares) <= 2 * share
@@ -263,7 +263,7 @@ def test_one_client_that_waits_alone_uses_all_of_its_turns():
     client, transport = rig.connect(kernel_bytes=10**9)
     client.data_received(PINGS * 2)
     for _ in range(3):
-        rig.listener.flush()
+        rig.registry.flush()
     assert transport.sent == b"+PONG\r\n" * 20_000
 
 
@@ -273,12 +273,12 @@ def test_input_that_takes_long_has_so_much_time_of_a_turn_and_the_rest_waits(mon
     clients = [rig.connect(kernel_bytes=10**9) for _ in range(3)]
     for client, _ in clients:
         client.data_received(b"PING\r\n" * 4_000)
-    assert rig.listener.scheduler.commands_processed == 0
+    assert rig.registry.scheduler.commands_processed == 0
     turns = 0
     while not all(transport.sent == b"+PONG\r\n" * 4_000 for _, transport in clients):
         assert rig.wakes, "somebody waits, and nothing brings the next turn"
         rig.wakes = 0
-        rig.listener.flush()
+        rig.registry.flush()
         turns += 1
     assert turns >= 3 * 4_000 * 6 // LATE_SLICE_BYTES, "each turn takes one slice of one client"
 
@@ -292,8 +292,8 @@ def test_the_time_that_input_took_in_one_turn_is_no_part_of_the_next_one(monkeyp
     client, _ = rig.connect(kernel_bytes=10**9)
     for turn in range(1, 4):
         client.data_received(b"PING\r\n" * 4_000)
-        assert rig.listener.scheduler.commands_processed == turn * 4_000
-        rig.listener.flush()
+        assert rig.registry.scheduler.commands_processed == turn * 4_000
+        rig.registry.flush()
         now += 1.0
 
 
@@ -302,10 +302,10 @@ def test_many_that_send_little_wait_for_the_next_turn_too():
     clients = [rig.connect() for _ in range(3 * TURN_COMMANDS_MAX // 80)]
     for client, _ in clients:
         client.data_received(b"PING\r\n" * 80)
-    assert rig.listener.scheduler.commands_processed <= 2 * TURN_COMMANDS_MAX + 80
+    assert rig.registry.scheduler.commands_processed <= 2 * TURN_COMMANDS_MAX + 80
     turns = 0
     while not all(transport.sent == b"+PONG\r\n" * 80 for _, transport in clients):
-        rig.listener.flush()
+        rig.registry.flush()
         turns += 1
         assert turns < 1_000
 
@@ -319,12 +319,12 @@ def test_only_so_many_that_had_to_wait_are_read_again_in_one_turn():
     assert not any(transport.reading for _, transport in clients)
     reading = []
     for _ in range(5):
-        rig.listener.flush()
+        rig.registry.flush()
         reading.append(sum(transport.reading for _, transport in clients))
     assert reading[0] <= TURN_RESUMES_MAX
     assert reading[-1] == len(clients)
     assert all(b - a <= TURN_RESUMES_MAX for a, b in zip([0, *reading], reading, strict=False))
-    rig.listener.flush()
+    rig.registry.flush()
     assert all(transport.sent == b"+PONG\r\n" for _, transport in clients)
 
 
@@ -339,7 +339,7 @@ def test_what_waits_is_answered_in_order_also_when_input_ends_meanwhile(size, mo
         client.data_received(stream[at : at + size])
     client.eof_received()
     for _ in range(2_000):
-        rig.listener.flush()
+        rig.registry.flush()
     echoes = b"".join(b"$%d\r\n%d\r\n" % (len(str(number)), number) for number in range(400))
     assert transport.sent == echoes + b"-ERR Protocol error: invalid bulk length\r\n"
     assert transport.closed
@@ -352,14 +352,14 @@ def test_a_client_that_waits_for_its_turn_and_does_not_read_keeps_no_turn_busy()
     rig.answer(bytes(100))
     assert transport.reading, "it may write on before it reads"
     for _ in range(3):
-        rig.listener.flush()
+        rig.registry.flush()
     rig.wakes = 0
     for _ in range(10):
-        rig.listener.flush()
+        rig.registry.flush()
     assert rig.wakes == 0, "it waits for its client, and the node spins"
     while transport.unread:
         transport.read_all()
-        rig.listener.flush()
+        rig.registry.flush()
         rig.answer(bytes(100))
     assert transport.sent == (b"$100\r\n" + bytes(100) + b"\r\n") * 10_000
     assert transport.reading
@@ -372,12 +372,12 @@ def test_a_sweep_ends_in_time_although_most_clients_left_meanwhile(monkeypatch):
     clients = [rig.connect()[0] for _ in range(1_000)]
 
     async def sweep() -> None:
-        rig.listener.sweeper._sweep()
+        rig.registry.sweeper._sweep()
         for client in clients[1:]:
             client.connection_lost(None)
         for _ in range(sweeper.SWEEP_PARTS - 1):
-            rig.listener.sweeper._sweep()
-        assert not rig.listener.sweeper._to_sweep
+            rig.registry.sweeper._sweep()
+        assert not rig.registry.sweeper._to_sweep
 
     asyncio.run(sweep())
 
@@ -389,8 +389,8 @@ def test_memory_is_given_back_when_clients_hold_much_less_than_before(monkeypatc
     greedy, _ = rig.connect()
 
     async def sweep() -> None:
-        rig.listener.sweeper._to_sweep = []
-        rig.listener.sweeper._sweep()
+        rig.registry.sweeper._to_sweep = []
+        rig.registry.sweeper._sweep()
         await asyncio.get_running_loop().shutdown_default_executor()
 
     greedy.data_received(b"*2\r\n$3\r\nGET\r\n$8000000\r\n" + bytes(7_000_000))
@@ -420,7 +420,7 @@ def test_a_question_of_the_node_itself_does_not_end_the_look_at_its_clients(told
     rig = Rig()
     client, transport = rig.connect()
     answers = []
-    rig.listener.confirm(answers.append)
+    rig.registry.confirm(answers.append)
     rig.answer(0)
     assert answers == [None]
     client.data_received(b"*2\r\n$3\r\nGET\r\n$9\r\nhalf")
@@ -448,7 +448,7 @@ def test_a_client_at_which_the_node_fails_is_closed_and_all_others_are_served(to
     for client, _ in clients:
         client.data_received(b"PING\r\n")
     for _ in range(4):
-        rig.listener.flush()
+        rig.registry.flush()
     rig.pass_time(1)
     assert [transport.closed for _, transport in clients] == [False, True, False, False]
     assert [bytes(transport.sent) for _, transport in clients if not transport.closed] == [b"+PONG\r\n"] * 3
@@ -508,7 +508,7 @@ def test_a_client_may_write_a_whole_pipeline_before_it_reads(commands, replies):
     while len(pipeline.transport.sent) < len(replies):
         pipeline.go_on()
         answer_all(rig, VALUE)
-        most = max(most, rig.listener.buffers.total_bytes)
+        most = max(most, rig.registry.buffers.total_bytes)
         turns += 1
         assert turns < 10_000
     assert pipeline.transport.sent == replies
@@ -524,7 +524,7 @@ def test_pipelines_of_many_clients_wait_for_each_other():
         for pipeline in pipelines:
             pipeline.go_on()
         answer_all(rig, VALUE)
-        most = max(most, rig.listener.buffers.total_bytes)
+        most = max(most, rig.registry.buffers.total_bytes)
         turns += 1
         assert turns < 10_000
     assert not any(pipeline.transport.closed for pipeline in pipelines)
@@ -539,7 +539,7 @@ def test_a_pipeline_without_an_end_has_one(told):
         answer_all(rig, VALUE)
     assert not pipeline.transport.reading
     assert not pipeline.written
-    assert rig.listener.buffers.total_bytes <= connection.PIPELINE_BYTES_MAX + MIB
+    assert rig.registry.buffers.total_bytes <= connection.PIPELINE_BYTES_MAX + MIB
     rig.pass_time(connection.FULL_MS_MAX + 1)
     assert pipeline.transport.closed
     assert "it wrote commands and read no replies" in told[0]

@@ -32,7 +32,7 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
 
     async def play() -> None:
         async with lone_node(tmp_path, **files) as node:
-            clients = node._listener._connections
+            clients = node._registry._connections
             host, port = node.config.listen.split(":")
             context = client_context(client_tls(certificates))
             _, writer = await asyncio.open_connection(host, int(port), ssl=context)
@@ -44,7 +44,7 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
             writer.transport.abort()
             for _ in range(50):
                 await asyncio.sleep(0)  # the loop hears of it
-            node._driver.on_turn_end = node._listener.flush
+            node._driver.on_turn_end = node._registry.flush
             node._driver.wake()
             await until(lambda: not clients)
 

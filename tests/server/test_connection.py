@@ -37,7 +37,7 @@ def test_replies_that_the_client_does_not_read_are_not_encoded(server):
     assert len(transport.sent) < 3 * OUTPUT_BYTES_HIGH
     for _ in range(50):
         transport.read_all()
-        server.listener.flush()
+        server.registry.flush()
     assert transport.sent == b"$%d\r\n%b\r\n" % (len(big), big) * 50
 
 
@@ -53,9 +53,9 @@ def test_a_client_that_had_to_wait_is_read_again_although_the_node_was_overloade
     server.answer(1)
     assert not transport.reading
     server.replica.requests.held_bytes = 0
-    server.listener.flush()
+    server.registry.flush()
     server.answer(1)  # the second one came while the client was not read, and has waited until now
-    server.listener.flush()
+    server.registry.flush()
     assert transport.reading
 
 
@@ -68,9 +68,9 @@ def test_many_commands_that_the_node_answers_by_itself_take_many_turns(server, m
     turns = 0
     while not transport.reading:
         turns += 1
-        server.listener.flush()
+        server.registry.flush()
     assert turns >= 9
-    server.listener.flush()
+    server.registry.flush()
     assert transport.sent == b"".join(b"$%d\r\n%d\r\n" % (len(str(n)), n) for n in range(20))
 
 
@@ -80,12 +80,12 @@ def test_what_follows_in_line_waits_for_the_answers_before_it(server, monkeypatc
     connection.data_received(b"PING\r\nGET a\r\nPING\r\nGET b\r\nPING\r\nPING\r\n*1\r\n$-5\r\n")
     connection.eof_received()
     for _ in range(10):
-        server.listener.flush()
+        server.registry.flush()
     assert len(server.requests) == 1
     while server.requests:
         server.answer(None)
         for _ in range(10):
-            server.listener.flush()
+            server.registry.flush()
     nil, pong, error = b"$-1\r\n", b"+PONG\r\n", b"-ERR Protocol error: invalid bulk length\r\n"
     assert transport.sent == pong + nil + pong + nil + pong + pong + error
     assert transport.closed
@@ -97,7 +97,7 @@ def test_the_end_of_input_closes_only_after_all_that_was_read(server, monkeypatc
     connection.data_received(b"PING\r\n" * 6)
     connection.eof_received()
     while not transport.closed:
-        server.listener.flush()
+        server.registry.flush()
     assert transport.sent == b"+PONG\r\n" * 6
 
 
@@ -106,7 +106,7 @@ def test_a_command_is_answered_in_the_protocol_that_was_spoken_when_it_was_sent(
     connection.data_received(b"GET a\r\nHELLO 3\r\nGET b\r\nHELLO 2\r\nGET c\r\n")
     while server.requests:
         server.answer(None)
-        server.listener.flush()
+        server.registry.flush()
     assert transport.sent.startswith(b"$-1\r\n%7\r\n")
     assert b"\r\n_\r\n*14\r\n" in transport.sent
     assert transport.sent.endswith(b"\r\n$-1\r\n")
@@ -119,7 +119,7 @@ def test_readonly_says_nothing_about_what_was_sent_before_it(server):
     while server.requests:
         kinds += [request.kind for request in server.requests]
         server.answer(b"1")
-        server.listener.flush()
+        server.registry.flush()
     assert kinds == [RequestKind.READ, RequestKind.STALE_READ, RequestKind.READ]
     assert transport.sent == b"$1\r\n1\r\n+OK\r\n$1\r\n1\r\n+OK\r\n$1\r\n1\r\n"
 
@@ -170,7 +170,7 @@ def test_clients_together_buffer_no_more_than_the_node_has_room_for(server, monk
     greedy.connection_lost(None)
     for connection, _ in clients:
         connection.connection_lost(None)
-    assert server.listener.buffers.total_bytes == 0
+    assert server.registry.buffers.total_bytes == 0
 
 
 def test_replies_that_are_not_read_count_as_buffered(server, monkeypatch):
@@ -184,7 +184,7 @@ def test_replies_that_are_not_read_count_as_buffered(server, monkeypatch):
     for _, transport in readers:
         if not transport.closed:
             transport.read_all()
-    assert server.listener.buffers.total_bytes == 0
+    assert server.registry.buffers.total_bytes == 0
 
 
 def test_addresses_are_shown_as_they_are_written(server):
@@ -233,7 +233,7 @@ def test_a_client_with_long_replies_leaves_others_their_turn(server, monkeypatch
     assert max(sent) <= 4 * len(reply)
     turns = 1
     while min(sent) < 40 * len(reply):
-        server.listener.flush()
+        server.registry.flush()
         sent = [len(transport.sent) for _, transport in long]
         assert max(sent) - min(sent) <= 4 * len(reply), "one after the other"
         turns += 1
@@ -262,7 +262,7 @@ def test_a_watch_among_other_commands_is_answered_in_its_place(server):
     connection, transport = server.connect()
     connection.data_received(b"GET a\r\nPING\r\nWATCH k\r\nPING\r\nUNWATCH\r\n")
     server.answer([b"5:1"])
-    server.listener.flush()
+    server.registry.flush()
     assert bytes(transport.sent) == b"*1\r\n$3\r\n5:1\r\n+PONG\r\n+OK\r\n+PONG\r\n+OK\r\n"
 
 
@@ -274,7 +274,7 @@ def test_errors_count_under_the_command_that_they_answer(server):
     server.answer(Refusal(b"TRYAGAIN later"))
     connection.data_received(b"GET a\r\n")
     server.answer(b"value")
-    assert server.listener.counts.failed == {
+    assert server.registry.counts.failed == {
         (b"SET", b"CLUSTERDOWN"): 1,
         (b"GET", b"CLUSTERDOWN"): 1,
         (b"EXEC", b"CLUSTERDOWN"): 1,

@@ -18,14 +18,14 @@ from balsadb.server.clients.tracking import Tracking
 from balsadb.server.clients.transaction import QUEUED_COMMANDS_MAX, WATCHED_BYTES_MAX, WATCHED_KEYS_MAX
 from balsadb.server.observability.telemetry import CommandCounts
 
-LISTENER = SimpleNamespace(
+REGISTRY = SimpleNamespace(
     clients_max=9,
     sweeper=SimpleNamespace(idle_ms_max=0),
     forget=lambda client: None,
     slow_log=SlowLog(lambda: 0, lambda stopwatch: None),
 )
 VIEW = SimpleNamespace(
-    listener=LISTENER,
+    registry=REGISTRY,
     subscriptions=Subscriptions(lambda client, data: None),
     tracking=Tracking(lambda *_: None, lambda number: None, lambda *_: True, lambda wanted: None),
     settings=Settings(),

@@ -30,7 +30,7 @@ class Client:
         self.users.change(b"reader", [b"on", b"+@all", b"-set", b"~*"], b"salt", 7)
         self.state = ClientState(1)
         self.counts = CommandCounts()
-        no_command_is_slow = SimpleNamespace(listener=SimpleNamespace(slow_log=SimpleNamespace(limit_ns=inf)))
+        no_command_is_slow = SimpleNamespace(registry=SimpleNamespace(slow_log=SimpleNamespace(limit_ns=inf)))
         self.dispatcher = Dispatcher(self.state, no_command_is_slow, self.counts)
         self.log_in(user)
 

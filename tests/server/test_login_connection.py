@@ -193,11 +193,11 @@ def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(pl
             drained = asyncio.ensure_future(writer.drain())
             await asyncio.sleep(0.2)
             assert not drained.done(), "the node has read all of it"
-            (stranger,) = node._listener.strangers._connections
+            (stranger,) = node._registry.strangers._connections
             assert len(stranger._data) <= login_connection.PIECE_BYTES_MAX
             drained.cancel()
             writer.transport.abort()
-        await until(lambda: not len(node._listener.strangers))
+        await until(lambda: not len(node._registry.strangers))
         held[0][-1](None)  # an answer that is late meets nobody
 
     play(test)
@@ -214,7 +214,7 @@ def test_of_what_comes_together_with_a_password_little_is_held_while_that_is_che
         async with client(node) as (reader, writer):
             writer.write(b"AUTH secret\r\n" + b"INCR n\r\n" * 20_000)
             await until(lambda: held)
-            (stranger,) = node._listener.strangers._connections
+            (stranger,) = node._registry.strangers._connections
             assert len(stranger._data) <= login_connection.PIECE_BYTES_MAX
             held[0][-1](None)
             expected = b"+OK\r\n" + b"".join(b":%d\r\n" % number for number in range(1, 20_001))
@@ -307,10 +307,10 @@ def test_those_who_say_nothing_take_a_share_of_the_places_and_make_room(play, mo
     monkeypatch.setattr(login_connection, "LOGIN_SECONDS_MAX", 3600.0)  # not because the time is over
 
     async def test(node):
-        node._listener.strangers._max = 3
+        node._registry.strangers._max = 3
         async with contextlib.AsyncExitStack() as stack:
             silent = [await stack.enter_async_context(client(node)) for _ in range(5)]
-            await until(lambda: len(node._listener.strangers) == 3)
+            await until(lambda: len(node._registry.strangers) == 3)
             for reader, _ in silent[:2]:
                 with contextlib.suppress(ConnectionResetError):
                     assert await reader.read() == b""
@@ -321,7 +321,7 @@ def test_those_who_say_nothing_take_a_share_of_the_places_and_make_room(play, mo
 
 def test_all_places_together_have_a_bound(play):
     async def test(node):
-        node._listener.clients_max = 2
+        node._registry.clients_max = 2
         async with client(node) as (one, first), client(node) as (other, second):
             first.write(b"AUTH secret\r\n")
             second.write(b"AUTH secret\r\n")
@@ -333,7 +333,7 @@ def test_all_places_together_have_a_bound(play):
 
 def test_one_that_is_closed_keeps_its_place_until_it_is_gone(play):
     async def test(node):
-        strangers = node._listener.strangers
+        strangers = node._registry.strangers
         async with client(node) as (reader, writer):
             await until(lambda: len(strangers) == 1)
             [stranger] = strangers._connections
@@ -360,12 +360,12 @@ def test_one_that_leaves_while_its_password_is_checked_is_nowhere_afterwards(pla
     monkeypatch.setattr(LoginConnection, "_checked", late)
 
     async def test(node):
-        strangers = node._listener.strangers
+        strangers = node._registry.strangers
         async with client(node) as (_, writer):
             await until(lambda: len(strangers) == 1)
             writer.write(b"AUTH secret\r\n")
             await until(lambda: len(strangers) == 0)
-        assert not node._listener._connections
+        assert not node._registry._connections
 
     play(test)
 
@@ -388,7 +388,7 @@ def test_after_a_reset_the_limits_are_those_of_a_stranger(play, monkeypatch):
             assert LONG in answer
         async with client(node) as (reader, writer):
             writer.write(begun)
-            await until(lambda: len(node._listener.strangers) == 1 and not node._listener._connections)
+            await until(lambda: len(node._registry.strangers) == 1 and not node._registry._connections)
             assert (await reader.read()).endswith(b"+RESET\r\n"), "after a while it is closed"
 
     play(test)
@@ -480,7 +480,7 @@ def test_the_password_is_in_nothing_that_the_node_says_or_keeps(play, tmp_path, 
 def test_metrics_count_who_was_refused(play):
     async def test(node):
         await said(node, b"PING\r\nAUTH no\r\n")
-        codes = node._listener.counts.codes
+        codes = node._registry.counts.codes
         assert codes[b"NOAUTH"] == 1
         assert codes[b"WRONGPASS"] == 1
 

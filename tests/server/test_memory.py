@@ -35,7 +35,7 @@ def test_who_was_connected_for_long_is_no_garbage_when_he_goes(tmp_path):
         for writer in writers:
             writer.close()
             await writer.wait_closed()
-        while node._listener.clients():  # noqa: ASYNC110
+        while node._registry.clients():  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         return gc.collect()
 

@@ -39,7 +39,7 @@ def test_a_monitor_sees_commands_and_no_passwords(tmp_path):
             ]
             assert lines[1].split()[1] == b"[3"
             await watcher("RESET")
-            assert not node.listener.monitors.clients
+            assert not node.registry.monitors.clients
 
     asyncio.run(run())
 
@@ -70,19 +70,19 @@ def test_a_monitor_that_does_not_read_is_closed_and_holds_up_nobody():
     watcher, its_end = rig.connect(kernel_bytes=100_000)
     client, other_end = rig.connect("10.0.0.1", kernel_bytes=10**12)
     watcher.data_received(b"MONITOR\r\n")
-    rig.listener.flush()
+    rig.registry.flush()
     held = 0
     command = b"ECHO " + b"x" * 900 + b"\r\n"
     for _ in range(PUSHED_BYTES_MAX // 900 + 500):
         client.data_received(command)
-        rig.listener.flush()
+        rig.registry.flush()
         held = max(held, watcher.buffered_bytes)
         if its_end.closed:
             break
     assert its_end.closed
     assert PUSHED_BYTES_MAX < held < PUSHED_BYTES_MAX * 1.1
     assert not other_end.closed
-    assert not rig.listener.monitors.clients
+    assert not rig.registry.monitors.clients
 
 
 def test_slow_commands_of_the_nodes_own_clients_are_noted(tmp_path):

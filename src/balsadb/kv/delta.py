@@ -64,6 +64,8 @@ PART_KEYS: Final = 4_096
 PARTS_MIN: Final = 64
 """There are always at least this many, since keys that are not on disk yet stay in memory however small that
 is."""
+PARTS_MAX: Final = 4_096
+"""FLUSHALL makes all parts anew, and so many within a millisecond. With more than 3 GiB they get larger."""
 CHANGE_BYTES: Final = 64
 """What a change within a page counts for that the next checkpoint writes anyway."""
 DISCARDED_FACTOR: Final = 4
@@ -92,7 +94,8 @@ class DeltaStore(Records):
         self._present = presence or Presence(int(cache_bytes_max * PRESENCE_SHARE))
         """Keys that are in the base, of those not in memory. Says nothing about the others, and so a key that
         is set is marked at once."""
-        parts = max(PARTS_MIN, 1 << (cache_bytes_max // (RECORD_MEMORY_BYTES * PART_KEYS)).bit_length())
+        parts = 1 << (cache_bytes_max // (RECORD_MEMORY_BYTES * PART_KEYS)).bit_length()
+        parts = max(PARTS_MIN, min(PARTS_MAX, parts))
         self._parts = [_new_part() for _ in range(parts)]
         """Records in memory, by some bits of their keys' hashes. None stands for a key that is not there."""
         self._epoch: i64 = 1

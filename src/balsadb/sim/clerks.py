@@ -9,26 +9,24 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from balsadb.client import operations
 from balsadb.client.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
 from balsadb.errors import OutcomeUnknown, ReplyLost
 from balsadb.kv.reply import OK, Reply
-from balsadb.raft.types import NO_NODE, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
-from balsadb.sim.connections import End
+from balsadb.sim.connections import Connections, End, Host
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
+from balsadb.sim.scheduler import Scheduler
+from balsadb.sim.views import ServerView
 
 THINK_US_MAX = 100_000
 NAP_US_MAX = 3_000_000
@@ -43,11 +41,28 @@ OPTIONS = ClerkOptions(
 )
 
 
+class Accepting(Protocol):
+    """A `sim.server.Server`, as a Clerk reaches it."""
+
+    def accept_client(self) -> tuple[Host, asyncio.Protocol] | None: ...
+
+
+class Reachable(Protocol):
+    """What a Clerk needs of a `sim.world.World`."""
+
+    configuration: Configuration
+    scheduler: Scheduler
+    connections: Connections
+
+    @property
+    def servers(self) -> Mapping[NodeId, Accepting]: ...
+
+
 class ClerkClient:
     """A program with a Clerk."""
 
     def __init__(
-        self, world: World, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
+        self, world: Reachable, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
     ) -> None:
         self.number = number
         self.history: list[Operation] = []
@@ -213,7 +228,7 @@ class _ClientSide(asyncio.Protocol):
 class ClientPort(asyncio.Protocol):
     """The server's side of a Clerk's connection."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: ServerView) -> None:
         self._server = server
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)

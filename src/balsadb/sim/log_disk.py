@@ -4,22 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.failure import stop_process
 from balsadb.sim.loop import ProcessLoop
 from balsadb.storage.wal import WalWrite
 
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-
 
 class SimulatedLogDisk:
     """Does one write at a time; see `server.runtime.driver.Disk`."""
 
-    def __init__(self, server: Server, wal: Log, loop: ProcessLoop, done: Callable[[WalWrite], None]) -> None:
-        self._server = server
+    def __init__(
+        self,
+        wal: Log,
+        loop: ProcessLoop,
+        sync_us: Callable[[WalWrite], int],
+        done: Callable[[WalWrite], None],
+    ) -> None:
+        self._sync_us = sync_us
         self._wal = wal
         self._loop = loop
         self._done = done
@@ -33,7 +35,7 @@ class SimulatedLogDisk:
         """Have a write done."""
         assert self.flying is None, "a write is under way"
         self.flying = write
-        self._loop.begin(self._server.sync_us(write), partial(self._wal.execute, write), self._ended)
+        self._loop.begin(self._sync_us(write), partial(self._wal.execute, write), self._ended)
 
     def let_begin(self) -> None:
         """Go on at once: a simulated thread needs no lock."""
@@ -49,5 +51,4 @@ class SimulatedLogDisk:
             stop_process(str(error))  # rule W4: a failure is final for this process
         write, self.flying = self.flying, None
         assert write is not None
-        self._server.synced(write)
         self._done(write)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from balsadb.raft.types import Configuration, NodeId
-
-if TYPE_CHECKING:
-    from balsadb.sim.server import Server
-    from balsadb.sim.world import World
+from balsadb.sim.members import MemberWatch
+from balsadb.sim.server import Cluster, Server
 
 MINUTE_US = 60_000_000
 DOWN_US_MAX = (5_000, 200_000, 2_000_000)
@@ -26,18 +24,31 @@ NEWCOMERS_MAX = 4
 """Servers that join in one run."""
 
 
+class Target(Cluster, Protocol):
+    """What else faults need of a `sim.world.World`."""
+
+    members: MemberWatch
+
+    @property
+    def leaders(self) -> list[NodeId]: ...
+
+    def build(self, node: NodeId, joins: Configuration) -> Server: ...
+
+    def ask(self, server: Server, words: list[bytes]) -> None: ...
+
+    def reset_connection(self, a: NodeId, b: NodeId) -> None: ...
+
+
 class Nemesis:
     """Draws when and where each kind of fault strikes."""
 
-    def __init__(self, world: World, rng: random.Random) -> None:
+    def __init__(self, world: Target, rng: random.Random) -> None:
         self._world = world
         self._rng = rng
         self._stopped = False
         ids = sorted(world.servers)
         self._victims = rng.sample(ids, (len(ids) - 1) // 2)
         """Servers whose disks may be damaged: those that remain are always a majority."""
-        self.damaged: set[NodeId] = set()
-        """Servers on whose disks a bit has flipped. Only they may refuse to start."""
         self.count = 0
         """Faults so far."""
 
@@ -207,7 +218,7 @@ class Nemesis:
         if server.replica is not None:
             server.end(power_loss=self._rng.random() < 0.5)
         where = server.disk.flip_bit()
-        self.damaged.add(server.id)
+        server.damaged = True
         self._world.note(f"a bit flips on server {server.id}: {where}", server.id)
 
     def _transfer(self) -> None:

@@ -12,7 +12,7 @@ import contextlib
 import random
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
 import google_crc32c
 from msgspec import structs
@@ -20,6 +20,7 @@ from msgspec import structs
 from balsadb.errors import DataError, EntriesLost, LocalFault
 from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.features import NEWEST
+from balsadb.kv.observed import Publication
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step
@@ -34,23 +35,25 @@ from balsadb.server.peers.snapshots import Line, SnapshotReceiver, SnapshotSende
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
+from balsadb.sim.checkers.log import LogChecker
+from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.clerks import ClientPort
-from balsadb.sim.connections import Door, Host
+from balsadb.sim.connections import Connections, Door, Host
 from balsadb.sim.copies import Received, SimulatedIncoming, SimulatedOutgoing
 from balsadb.sim.disk import Disk, Interrupted
 from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.faults import FaultPlan
 from balsadb.sim.log_disk import SimulatedLogDisk
 from balsadb.sim.loop import ProcessLoop
+from balsadb.sim.network import Network
+from balsadb.sim.scheduler import Scheduler
 from balsadb.sim.state import SimulatedState, SimulatedStore
-from balsadb.sim.watched import WatchedMachine
+from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.storage.datadir import DataDirectory
 from balsadb.storage.opening import open_log
 from balsadb.storage.state import StateDirectory, StateStore
 from balsadb.storage.transfer import Outgoing
 from balsadb.storage.wal import Wal, WalOptions, WalWrite
-
-if TYPE_CHECKING:
-    from balsadb.sim.world import World
 
 FILE_OPERATIONS_MAX = 12
 """A process that ends in the middle of a start or a write does so before one of this many file operations."""
@@ -74,11 +77,42 @@ SMALL = Options(
 """Tiny caches and windows: every bound is met all the time."""
 
 
+class Cluster(Protocol):
+    """What a server needs of a `sim.world.World`, and what it reports there."""
+
+    plan: FaultPlan
+    healthy: bool
+    configuration: Configuration
+    servers: dict[NodeId, Server]
+    scheduler: Scheduler
+    network: Network
+    connections: Connections
+    log_checker: LogChecker
+    order: AppliedOrder
+    reference: Reference
+
+    def note(self, what: str, *servers: NodeId, first: Index = 0, last: Index = 0) -> None: ...
+
+    def started(self, server: Server) -> None: ...
+
+    def turned(self, server: Server) -> None: ...
+
+    def applied(self, node: NodeId, index: Index, term: int, payload: bytes) -> None: ...
+
+    def finished(self, server: Server, request: Request) -> None: ...
+
+    def published(self, server: Server, messages: Sequence[Publication]) -> None: ...
+
+    def missed(self, server: Server) -> None: ...
+
+    def ended(self, server: Server, *, was_up: bool) -> None: ...
+
+
 class Server:
     """A machine of the simulated cluster."""
 
     def __init__(
-        self, world: World, node_id: NodeId, rng: random.Random, joins: Configuration | None = None
+        self, world: Cluster, node_id: NodeId, rng: random.Random, joins: Configuration | None = None
     ) -> None:
         """`joins` is what a server that was no initial member has heard of the cluster."""
         self.id = node_id
@@ -95,6 +129,8 @@ class Server:
         self.starts = 0
         self.broken: str | None = None
         """Why this server must not start again: what its disk holds can't be trusted any more."""
+        self.damaged = False
+        """Whether a bit has flipped on its disk. Only then it may refuse to start."""
         self._world = world
         self._rng = rng
         self.disk = Disk(random.Random(rng.getrandbits(64)))
@@ -265,7 +301,7 @@ class Server:
     def _make_log_disk(
         self, wal: Log, loop: asyncio.AbstractEventLoop, done: Callable[[WalWrite], None]
     ) -> SimulatedLogDisk:
-        self._log_disk = SimulatedLogDisk(self, wal, self._loop, done)
+        self._log_disk = SimulatedLogDisk(wal, self._loop, self._sync_us, partial(self._synced, done))
         return self._log_disk
 
     def _initial(self) -> Configuration:
@@ -340,7 +376,7 @@ class Server:
         """Note that the process has ended because of a fault of this machine."""
         if cause is not None and (isinstance(cause, EntriesLost) or not isinstance(cause, LocalFault)):
             raise cause  # a disk that loses what it has synced is not simulated; and the rest are bugs
-        if isinstance(cause, DataError) and self.id not in self._world.nemesis.damaged:
+        if isinstance(cause, DataError) and not self.damaged:
             self.broken = str(cause)
         self.end(power_loss=cause is None and self._rng.random() < 0.5)
 
@@ -427,7 +463,7 @@ class Server:
         self._observation = check_step(self._observation, self.replica.node)
         self._world.turned(self)
 
-    def sync_us(self, write: WalWrite) -> int:
+    def _sync_us(self, write: WalWrite) -> int:
         """Return how long a write takes to become durable; the process may end meanwhile."""
         world, plan = self._world, self._world.plan
         slow = not world.healthy and self._rng.random() < plan.slow_sync
@@ -447,7 +483,7 @@ class Server:
         if not self._world.healthy:
             self.end(power_loss=self._rng.random() < 0.5)
 
-    def synced(self, write: WalWrite) -> None:
+    def _synced(self, done: Callable[[WalWrite], None], write: WalWrite) -> None:
         """Tell what has just become durable."""
         world, entries, state = self._world, _entries(write), write.hard_state
         world.log_checker.synced(self.id, entries)
@@ -459,6 +495,7 @@ class Server:
             what += f" term {state.term} vote {state.vote} commit {state.commit}"
         self.durable = state
         world.note(what, self.id, first=first, last=last)
+        done(write)
 
     # ---------------------------------------------------------------- the state
 

@@ -327,7 +327,7 @@ class World:
         self.note(f"server {server.id} ends", server.id)
         if server.broken is not None:
             self.note(f"server {server.id} is broken: {server.broken}", server.id)
-            if server.id not in self.nemesis.damaged:
+            if not server.damaged:
                 what = f"server {server.id} refuses a sound disk: {server.broken}"
                 raise SafetyViolation("recovery", what, servers=(server.id,))
         self.nemesis.ended(server)

@@ -205,7 +205,7 @@ BEFORE_A_LOG_IN = (
         "server/test_login_connection.py::test_what_is_answered_before_a_log_in",
         (
             "server.clients.listener:Listener.protocol",
-            "if self.logins is None or self.logins.accounts.open:",
+            "if logins is None or logins.accounts.open:",
             "if True:",
         ),
     ),
@@ -254,7 +254,7 @@ BEFORE_A_LOG_IN = (
         "strangers take all places",
         "server/test_login_connection.py::test_those_who_say_nothing_take_a_share_of_the_places_and_make_room",
         (
-            "server.clients.login_connection:Strangers.add",
+            "server.clients.strangers:Strangers.add",
             "len(self._connections) >= self._max or not has_room",
             "not has_room",
         ),
@@ -262,7 +262,7 @@ BEFORE_A_LOG_IN = (
     guard(
         "strangers who say nothing keep others out",
         "server/test_login_connection.py::test_those_who_say_nothing_take_a_share_of_the_places_and_make_room",
-        ("server.clients.login_connection:Strangers.add", "idle.drop()", "return False"),
+        ("server.clients.strangers:Strangers.add", "idle.drop()", "return False"),
     ),
     guard(
         "what follows a password piles up while that is checked",
@@ -272,7 +272,7 @@ BEFORE_A_LOG_IN = (
     guard(
         "users take the places of the operator",
         "server/test_users.py::test_users_can_not_take_the_places_of_default",
-        ("server.clients.listener:Listener.admits", "len(self._of_users) < self._users_max", "True"),
+        ("server.clients.registry:ClientRegistry.admits", "len(self._of_users) < self._users_max", "True"),
     ),
     guard(
         "a connection may guess for ever",

@@ -267,7 +267,7 @@ USERS = (
         "S7",
         "server/test_users.py::test_who_loses_the_right_to_a_channel_hears_no_more_of_it",
         (
-            "server.clients.listener:Listener.may_give",
+            "server.clients.registry:ClientRegistry.may_give",
             "if client.user == DEFAULT or self.logins is None:",
             "if True:",
         ),

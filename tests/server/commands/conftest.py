@@ -32,7 +32,7 @@ class FakeSweeper:
         self.idle_ms_max = idle_ms_max
 
 
-class FakeListener:
+class FakeRegistry:
     """The client port, without connections."""
 
     def __init__(self, node: FakeNode) -> None:
@@ -101,7 +101,7 @@ class FakeNode:
         )
         self.settings = Settings()
         self.killed: list[int] = []
-        self.listener = FakeListener(self)
+        self.registry = FakeRegistry(self)
         self.events = 0
 
     def becomes(self, **changes: Any) -> None:

@@ -32,7 +32,7 @@ from balsadb.server.clients.settings import Settings
 from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.clients.tracking import Tracking
 from installed import require
-from server.commands.conftest import FakeListener, FakeNode
+from server.commands.conftest import FakeNode, FakeRegistry
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +50,7 @@ class Server:
         self.subscriptions = Subscriptions(lambda *_: None)
         self.tracking = Tracking(lambda *_: None, lambda number: None, lambda *_: True, lambda wanted: None)
         self.settings = Settings()
-        self.listener = FakeListener(self)
+        self.registry = FakeRegistry(self)
         self.events = 0
         self.waiting = 0
         self.waited_keys = 0, 0

@@ -12,7 +12,7 @@ MS = 1_000_000
 
 @pytest.fixture
 def log(node):
-    return node.listener.slow_log
+    return node.registry.slow_log
 
 
 def test_a_slow_command_is_shown_as_redis_shows_it(ask, client, log):
@@ -88,7 +88,7 @@ def test_what_is_no_command_may_be_a_password(ask, client, log):
 
 def test_a_user_sees_no_keys_without_a_right_to_them(ask, node, client, log):
     log.add(client, [b"GET", b"salary"], 10 * MS)
-    node.listener.hidden.add(b"salary")
+    node.registry.hidden.add(b"salary")
     assert ask("SLOWLOG", "GET")[0][3] == [b"GET", b"(redacted)"]
 
 
@@ -171,5 +171,5 @@ def test_refusals_are_those_of_redis(ask, words, refusal):
 
 def test_idle_clients_can_be_closed_from_now_on(ask, node):
     ask("CONFIG", "SET", "timeout", "300")
-    assert node.listener.sweeper.idle_ms_max == 300_000
+    assert node.registry.sweeper.idle_ms_max == 300_000
     assert ask("CONFIG", "GET", "timeout", "maxclients") == {b"timeout": b"300", b"maxclients": b"50"}

@@ -6,29 +6,26 @@ To check or hash a password takes a while, and all that the client has sent behi
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from balsadb.kv.reply import Refusal
 from balsadb.replica.request import Request
+from balsadb.server.clients.client import Client
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_PASSWORD, logged_in
 from balsadb.server.clients.login import Login
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.user_changes import Loggable
 from balsadb.server.security.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.security.passwords import DEFAULT
 
-if TYPE_CHECKING:
-    from balsadb.server.clients.connection import ClientConnection
-    from balsadb.server.clients.listener import Listener
-
 
 def log_in(
-    connection: ClientConnection, listener: Listener, logins: Logins, request: Request, login: Login
+    connection: Client, registry: ClientRegistry, logins: Logins, request: Request, login: Login
 ) -> Attempt | None:
     """Have the password of an AUTH or HELLO checked; return the attempt, unless no password is needed.
 
     `request` is not for the replica: it stands in line for its answer.
     """
-    checked = partial(_checked, connection, listener, request, login)
+    checked = partial(_checked, connection, registry, request, login)
     if login.user == DEFAULT and logins.accounts.open:
         checked(login.refuse_open())
         return None
@@ -38,15 +35,15 @@ def log_in(
 
 
 def _checked(
-    connection: ClientConnection, listener: Listener, request: Request, login: Login, refusal: Refusal | None
+    connection: Client, registry: ClientRegistry, request: Request, login: Login, refusal: Refusal | None
 ) -> None:
     """Take what came of a log-in; a refused one changes nothing."""
     if connection.transport is None:
         return
     state = connection.state
-    if refusal is None and not listener.admits(login.user, connection):
+    if refusal is None and not registry.admits(login.user, connection):
         refusal = TOO_MANY_CLIENTS
-    reply = logged_in(state, listener.view, login) if refusal is None else refusal
+    reply = logged_in(state, registry.view, login) if refusal is None else refusal
     request.replies = [reply]
     request.context = None if request.context is None else state.resp3
     if refusal is None:
@@ -58,7 +55,7 @@ def _checked(
     connection.answered()
 
 
-def change_users(connection: ClientConnection, listener: Listener, logins: Logins, request: Request) -> None:
+def change_users(connection: Client, registry: ClientRegistry, logins: Logins, request: Request) -> None:
     """Have the passwords of an ACL SETUSER hashed, and only then bring it to the replica."""
 
     def submit(loggable: Loggable) -> None:
@@ -69,6 +66,6 @@ def change_users(connection: ClientConnection, listener: Listener, logins: Login
             connection.answered()
         else:
             request.commands = [loggable]
-            listener.submit(request)
+            registry.submit(request)
 
     logins.change_user(request.commands[0], submit)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from balsadb.server.clients.client import Client
 from balsadb.server.clients.scheduler import Scheduler
 from balsadb.server.observability.event_log import event_log
-
-if TYPE_CHECKING:
-    from balsadb.server.clients.connection import ClientConnection
 
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
 """Memory for the unfinished commands, open MULTIs and unread replies of all clients. Past it the greatest of
@@ -32,17 +30,17 @@ are thousands of others."""
 class ClientBuffers:
     """Unfinished commands, input that waits, open MULTIs and unread replies of all clients."""
 
-    def __init__(self, connections: Mapping[int, ClientConnection], scheduler: Scheduler) -> None:
+    def __init__(self, connections: Mapping[int, Client], scheduler: Scheduler) -> None:
         self._connections = connections
         self._scheduler = scheduler
         self.total_bytes = 0
         """As `BUFFERED_BYTES_MAX` bounds it."""
-        self._great: dict[ClientConnection, None] = {}
+        self._great: dict[Client, None] = {}
         """Clients that hold `GREAT_BYTES` or more: the greatest is one of them, if there are any."""
-        self.behind: dict[ClientConnection, None] = {}
+        self.behind: dict[Client, None] = {}
         """Clients that do not read their replies, in the order in which they stopped."""
 
-    def weigh(self, connection: ClientConnection, size: int) -> None:
+    def weigh(self, connection: Client, size: int) -> None:
         """Note how much memory a client takes, and close the greatest when all take too much."""
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size
@@ -62,25 +60,25 @@ class ClientBuffers:
             event_log.say("client-closed", "warning", remote=greatest.state.address, message=why)
             greatest.drop()
 
-    def fell_behind(self, connection: ClientConnection) -> None:
+    def fell_behind(self, connection: Client) -> None:
         """Note that a client does not read its replies; it may have to be read for that."""
         self.behind[connection] = None
         self._scheduler.go_on_later(connection)
 
-    def caught_up(self, connection: ClientConnection) -> None:
+    def caught_up(self, connection: Client) -> None:
         """Note that it does, or that it has gone; so there may be room for what others write."""
         if connection in self.behind:
             del self.behind[connection]
             for other in islice(self.behind, HANDED_ON_MAX):
                 self._scheduler.go_on_later(other)
 
-    def may_hold(self, connection: ClientConnection) -> bool:
+    def may_hold(self, connection: Client) -> bool:
         """Tell whether more may be read from a client that is behind."""
         if connection.buffered_bytes > PIPELINE_BYTES_MAX:
             return False
         return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.behind), None) is connection
 
-    def forget(self, connection: ClientConnection) -> None:
+    def forget(self, connection: Client) -> None:
         """Note that a client has gone."""
         self.total_bytes -= connection.buffered_bytes
         connection.buffered_bytes = 0

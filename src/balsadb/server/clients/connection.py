@@ -8,7 +8,7 @@ order of the commands, with one write per connection and turn.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from balsadb.kv.reply import Refusal
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -16,20 +16,19 @@ from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.authentication import change_users, log_in
 from balsadb.server.clients.buffers import PIPELINE_BYTES_MAX
+from balsadb.server.clients.client import Client
 from balsadb.server.clients.command_group import CommandGroup
-from balsadb.server.clients.commands.client_state import ClientState, Replies
+from balsadb.server.clients.commands.client_state import Replies
 from balsadb.server.clients.dispatcher import Dispatcher
 from balsadb.server.clients.guards import Sorter, sorter
 from balsadb.server.clients.login import Login
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.replies import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.waiting_input import WaitingInput
 from balsadb.server.clients.weight import unread_bytes
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.security.logins import Attempt
 from balsadb.server.security.passwords import DEFAULT, NO_USER
-
-if TYPE_CHECKING:
-    from balsadb.server.clients.listener import Listener
 
 UNANSWERED_COMMANDS_MAX: Final = 2_048
 """Past this many unanswered commands a connection is not read until half of them are answered. They are
@@ -64,7 +63,7 @@ PUSHED_BYTES_MAX: Final = 8 * 1024 * 1024
 """Messages that a subscriber may leave unread; one that leaves more is closed, as in Redis."""
 
 
-class ClientConnection:
+class ClientConnection(Client):
     """The protocol object of one client.
 
     It has the callbacks of `asyncio.Protocol` without being one: the compiler makes a fast class only of one
@@ -81,28 +80,22 @@ class ClientConnection:
         "_given",
         "_guard",
         "_late",
-        "_listener",
         "_order",
         "_parser",
         "_reading_paused",
+        "_registry",
         "_replies",
         "_taken",
         "_todo",
         "_unread",
-        "buffered_bytes",
-        "marked",
-        "noticed_ms",
-        "quiet_since_ms",
-        "state",
-        "stuck_since_ms",
-        "transport",
     )
 
-    def __init__(self, listener: Listener) -> None:
-        self._listener = listener
+    def __init__(self, registry: ClientRegistry) -> None:
+        super().__init__()
+        self._registry = registry
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
-        self._replies = ReplyQueue(listener.counts)
+        self._replies = ReplyQueue(registry.counts)
         self._attempt: Attempt | None = None
         """The log-in that was last begun."""
         self._todo: list[list[bytes]] = []
@@ -119,46 +112,34 @@ class ClientConnection:
         self._behind = False
         """True while the client does not read its replies."""
         self._given = self._taken = 0
-        """Bytes of all replies, and how many of them the kernel had taken when the listener looked last."""
+        """Bytes of all replies, and how many of them the kernel had taken when the registry looked last."""
         self._unread = 0
         """Bytes of the replies that wait because the client does not read."""
-        self.buffered_bytes = 0
-        """Memory of an unfinished command, an open MULTI and unread replies, as the listener knows it."""
-        self.marked = False
-        """True while the listener will flush this connection at the end of the turn."""
-        self.stuck_since_ms = 0
-        """Since when a command is incomplete or the client takes no reply; 0 when neither is the case."""
-        self.noticed_ms = -1
-        """`last_command_ms` of the state when the listener looked last; -1 before that."""
-        self.quiet_since_ms = 0
-        """When the listener has seen it change."""
-        self.transport: asyncio.Transport | None = None
-        self.state = ClientState(0)
-        self._dispatcher = Dispatcher(self.state, listener.view, listener.counts)
+        self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
         self._guard: Sorter | None = None
         """What stands before the dispatcher, unless the user may do everything."""
 
     # ------------------------------------------------------- asyncio callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register with the listener, which may refuse the client."""
+        """Register with the registry, which may refuse the client."""
         self.transport = cast(asyncio.Transport, transport)
         self.transport.set_write_buffer_limits(high=UNSENT_BYTES_HIGH)
-        listener = self._listener
-        if listener.opened(self):
-            if listener.logins is not None:
-                is_open = listener.logins.accounts.open
+        registry = self._registry
+        if registry.opened(self):
+            if registry.logins is not None:
+                is_open = registry.logins.accounts.open
                 self._dispatcher = Dispatcher(
-                    self.state, listener.view, listener.counts, self._log_out, is_open
+                    self.state, registry.view, registry.counts, self._log_out, is_open
                 )
             else:
-                self._dispatcher = Dispatcher(self.state, listener.view, listener.counts)
+                self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
             self.user_changed()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Forget the client. Writes under way may still happen; their replies go nowhere."""
         self._let_go()
-        self._listener.closed(self)
+        self._registry.closed(self)
 
     def drop(self) -> None:
         """Close at once, and give up everything that is kept for this client."""
@@ -180,7 +161,7 @@ class ClientConnection:
         """End the wait of the command under way, if it is one that waits; tell whether it was."""
         if self._replies.awaited is None or not self._replies.awaited[0].waits:
             return False
-        return self._listener.unblock(self._replies.awaited[0], refusal)
+        return self._registry.unblock(self._replies.awaited[0], refusal)
 
     @property
     def _waits(self) -> bool:
@@ -195,10 +176,10 @@ class ClientConnection:
 
     def _let_go(self) -> None:
         self._end_wait()
-        self._listener.forget(self.state)
+        self._registry.forget(self.state)
         self.transport = None
         self._closing = True
-        self._replies = ReplyQueue(self._listener.counts)
+        self._replies = ReplyQueue(self._registry.counts)
         self._todo.clear()
         self._late.clear()
         self._unread = 0
@@ -206,7 +187,7 @@ class ClientConnection:
         # garbage. Requests under way keep the order, and find their way here by it.
         self._order = ConnectionOrder()
         self._parser = CommandParser()  # what it has buffered goes now
-        self._dispatcher = Dispatcher(self.state, self._listener.view, self._listener.counts)
+        self._dispatcher = Dispatcher(self.state, self._registry.view, self._registry.counts)
         self._guard = None
         if self._attempt is not None:
             self._attempt.cancel()
@@ -226,14 +207,14 @@ class ClientConnection:
         self._behind = True
         self._taken = self._given - self.transport.get_write_buffer_size()
         self._begin_stuck()
-        self._listener.buffers.fell_behind(self)
+        self._registry.buffers.fell_behind(self)
 
     def resume_writing(self) -> None:
         """Go on when the client has read."""
         self._behind = False
         self._unread = 0
         self.stuck_since_ms = 0
-        self._listener.buffers.caught_up(self)
+        self._registry.buffers.caught_up(self)
         if self._todo or self._late.length:
             self._throttle()
         elif self._parser.buffered_bytes:
@@ -245,7 +226,7 @@ class ClientConnection:
         """Parse a piece of input and pass it on, now or when its turn comes."""
         if self._closing:
             return
-        listener = self._listener
+        registry = self._registry
         if (
             # What belongs to an argument under way is no more than kept, however much it is.
             (len(data) > INPUT_SLICE_BYTES and len(data) > self._parser.bulk_left)
@@ -253,8 +234,8 @@ class ClientConnection:
             or self._behind
             or (self._replies.awaited is not None and self._waits)
             or (
-                listener.scheduler.commands_processed >= listener.scheduler.commands_processed_max
-                and (len(data) > SMALL_INPUT_BYTES or not listener.scheduler.has_room_for_small)
+                registry.scheduler.commands_processed >= registry.scheduler.commands_processed_max
+                and (len(data) > SMALL_INPUT_BYTES or not registry.scheduler.has_room_for_small)
             )
         ):
             self._late.add(data)
@@ -277,18 +258,18 @@ class ClientConnection:
         The commands are gathered and passed on together at the end of the turn: a request of reads alone
         would have to wait for the writes before it, and they for that (rule P6).
         """
-        listener, late = self._listener, self._late
+        registry, late = self._registry, self._late
         if not all_of_it:
-            before = listener.scheduler.commands_processed
-            while late.length and not self._occupied and listener.scheduler.commands_processed == before:
+            before = registry.scheduler.commands_processed
+            while late.length and not self._occupied and registry.scheduler.commands_processed == before:
                 self._gather(LATE_SLICE_BYTES)
-            listener.scheduler.gathers(self)
+            registry.scheduler.gathers(self)
             if late.length and not self._occupied:
-                listener.scheduler.go_on_later(self)
+                registry.scheduler.go_on_later(self)
             return
         more = True
         while more:
-            while late.length and not self._occupied and listener.scheduler.has_time():
+            while late.length and not self._occupied and registry.scheduler.has_time():
                 self._gather(INPUT_SLICE_BYTES)
             more = self._gathered > 0
             self.pass_on_gathered()
@@ -297,7 +278,7 @@ class ClientConnection:
         """Parse a slice of what waits."""
         data = self._late.cut(max(size, self._parser.bulk_left))
         commands = self._parser.feed(data)
-        self._listener.scheduler.commands_processed += len(commands)
+        self._registry.scheduler.commands_processed += len(commands)
         self._todo += commands
         self._gathered += len(data)
 
@@ -319,7 +300,7 @@ class ClientConnection:
         if self._late.length:
             self._throttle()
             if not self._occupied:  # else what it waits for brings us here again
-                self._listener.scheduler.go_on_later(self)
+                self._registry.scheduler.go_on_later(self)
         elif self._eof and not self._todo:
             self._end_of_input()
         self.weigh()
@@ -353,7 +334,7 @@ class ClientConnection:
         if commands:
             if not self._behind:
                 self.stuck_since_ms = 0
-            self._listener.scheduler.commands_processed += len(commands)
+            self._registry.scheduler.commands_processed += len(commands)
             if self._todo:
                 self._todo += commands
             else:
@@ -395,17 +376,17 @@ class ClientConnection:
         return "it did not read its replies" if self._behind else "it did not finish a command"
 
     def _begin_stuck(self) -> None:
-        self.stuck_since_ms = self._listener.now_ms
-        self._listener.sweeper.look_after(self)
+        self.stuck_since_ms = self._registry.now_ms
+        self._registry.sweeper.look_after(self)
 
     def weigh(self) -> None:
-        """Tell the listener how much memory this client takes, when that has changed."""
+        """Tell the registry how much memory this client takes, when that has changed."""
         size = self._parser.arrived_bytes + self._dispatcher.transactions.queued_bytes + self._late.length
         if self.transport is not None:
             size += self.transport.get_write_buffer_size()
         size += self._unread
         if size != self.buffered_bytes:
-            self._listener.buffers.weigh(self, size)
+            self._registry.buffers.weigh(self, size)
 
     def _advance(self) -> None:
         """Pass on a group of what was read."""
@@ -413,10 +394,10 @@ class ClientConnection:
             self._throttle()
             return
         group = self._dispatcher.sort(self._todo) if self._guard is None else self._guard(self._todo)
-        if self._listener.monitors.clients:
-            self._listener.monitors.tell(self.state, group, self._todo[: group.taken])
-        if self._listener.uses.counting and (group.answers or group.refusal is None):
-            self._listener.uses.count(group.database, self._todo[: group.taken])
+        if self._registry.monitors.clients:
+            self._registry.monitors.tell(self.state, group, self._todo[: group.taken])
+        if self._registry.uses.counting and (group.answers or group.refusal is None):
+            self._registry.uses.count(group.database, self._todo[: group.taken])
         if group.taken == len(self._todo) or group.closing:
             self._todo = []
         else:
@@ -444,8 +425,8 @@ class ClientConnection:
             self.close_after_replies()
 
     def _pass_on(self, group: CommandGroup) -> None:
-        listener, replies = self._listener, self._replies
-        self.state.last_command_ms = listener.wall_ms
+        registry, replies = self._registry, self._replies
+        self.state.last_command_ms = registry.wall_ms
         literals = group.literals
         if group.answers:
             request = group.request(self._order, group.readonly)
@@ -463,7 +444,7 @@ class ClientConnection:
             replies.unanswered += group.answers
             if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._order.held_bytes > UNANSWERED_BYTES_MAX:
                 self._throttle()
-            listener.submit(request)
+            registry.submit(request)
         elif literals:
             replies.items.extend([literal for _, literal in literals])
             self._mark()
@@ -478,30 +459,30 @@ class ClientConnection:
 
     def user_changed(self) -> None:
         """Have the commands that follow taken as the connection's user may give them."""
-        listener = self._listener
-        if listener.logins is not None:
-            listener.user_changed(self)
-            guard = sorter(listener.logins.accounts, self.state, self._dispatcher, listener.counts)
+        registry = self._registry
+        if registry.logins is not None:
+            registry.user_changed(self)
+            guard = sorter(registry.logins.accounts, self.state, self._dispatcher, registry.counts)
             self._guard = None if self.state.user == DEFAULT else guard
 
     def _log_in(self, login: Login, silent: bool) -> None:
         """Have a password checked. What follows waits; that which was not read waits in the kernel."""
-        logins = self._listener.logins
+        logins = self._registry.logins
         assert logins is not None
         request = Request(self._order, RequestKind.READ, [login.argv], [], 1, 0)
         request.context = None if silent else self.state.resp3
         self._wait_for(request)
-        self._attempt = log_in(self, self._listener, logins, request, login)
+        self._attempt = log_in(self, self._registry, logins, request, login)
 
     def _change_users(self, group: CommandGroup, argv: list[bytes]) -> None:
-        logins = self._listener.logins
+        logins = self._registry.logins
         assert logins is not None
         request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
         request.context = None if group.silent else group.resp3
         # Named even if it is `default`, so that nodes that know no users stop here (`kv.batch`).
         request.asker = group.asker or (DEFAULT, 0, 0)
         self._wait_for(request)
-        change_users(self, self._listener, logins, request)
+        change_users(self, self._registry, logins, request)
 
     def _wait_for(self, request: Request) -> None:
         """Look at nothing that follows until a request has its answer."""
@@ -513,7 +494,7 @@ class ClientConnection:
 
     def _log_out(self) -> None:
         """Be what a new connection is. Called by the dispatcher at a RESET."""
-        logins = self._listener.logins
+        logins = self._registry.logins
         assert logins is not None
         self.state.user = DEFAULT if logins.accounts.open else NO_USER
         self.user_changed()
@@ -531,7 +512,7 @@ class ClientConnection:
         assert transport is not None
         data = b"".join(map(encode_command, self._todo)) + self._parser.unfinished() + self._late.joined()
         self.connection_lost(None)
-        self._listener.begin_again(transport, data, eof)
+        self._registry.begin_again(transport, data, eof)
 
     # ------------------------------------------------------------------ output
 
@@ -552,7 +533,7 @@ class ClientConnection:
         self._mark()
 
     def flush(self) -> None:
-        """Write what is ready, in order, with one write. Called by the listener at the end of a turn."""
+        """Write what is ready, in order, with one write. Called by the registry at the end of a turn."""
         self.marked = False
         transport = self.transport
         if transport is None:
@@ -563,7 +544,7 @@ class ClientConnection:
         if out and not (self._behind and self._full):
             size = self._replies.take(parts)
             if size > OUTPUT_BYTES_HIGH:
-                self._listener.scheduler.write_later(self)  # others have their turn now
+                self._registry.scheduler.write_later(self)  # others have their turn now
         self._given += size
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
@@ -577,10 +558,10 @@ class ClientConnection:
                 # With TLS under asyncio this does nothing when the other end has left while it was not read.
                 self._begin_stuck()
         elif self._todo or self._late.length or self._reading_paused:
-            self._listener.scheduler.go_on_later(self)
+            self._registry.scheduler.go_on_later(self)
 
     def go_on(self) -> None:
-        """Take more of what has come, or read again. Called by the listener when it is this client's turn."""
+        """Take more of what has come, or read again. Called by the registry when it is this client's turn."""
         if self.transport is None or self._closing:
             return
         if self._logged_out:
@@ -598,7 +579,7 @@ class ClientConnection:
     def _mark(self) -> None:
         if not self.marked:
             self.marked = True
-            self._listener.mark(self)
+            self._registry.mark(self)
 
     # ----------------------------------------------------------- back-pressure
 
@@ -608,17 +589,17 @@ class ClientConnection:
             return
         if self._waits and self._late.length <= WAITING_INPUT_BYTES and not self._closing:
             return
-        if not self._behind or self._closing or not self._listener.buffers.may_hold(self):
+        if not self._behind or self._closing or not self._registry.buffers.may_hold(self):
             self._reading_paused = True
             self.transport.pause_reading()
 
     def _maybe_resume_reading(self) -> None:
         """Read again when half of what was too much is answered (rule B1: this acts on clients only)."""
-        transport, listener = self.transport, self._listener
+        transport, registry = self.transport, self._registry
         if transport is None or self._closing:
             return
         if self._behind:
-            ready = not self._eof and listener.buffers.may_hold(self)
+            ready = not self._eof and registry.buffers.may_hold(self)
         else:
             ready = (
                 not (self._todo or self._late.length or self._logged_out)
@@ -627,9 +608,9 @@ class ClientConnection:
             )
         if not ready:
             return
-        if listener.scheduler.overloaded or not listener.scheduler.may_resume():
+        if registry.scheduler.overloaded or not registry.scheduler.may_resume():
             # Nothing of this client may be left that would bring us here again.
-            listener.scheduler.go_on_later(self)
+            registry.scheduler.go_on_later(self)
         else:
             self._reading_paused = False
             transport.resume_reading()

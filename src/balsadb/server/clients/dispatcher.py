@@ -161,7 +161,7 @@ class Dispatcher:
     def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
         """Tell whether a command of the state has a subcommand whose answer this node knows."""
         if command is _OBJECT:
-            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.listener.uses.counting
+            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.uses.counting
         return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _sort_subscribed(self, argv: list[bytes]) -> CommandGroup:
@@ -261,7 +261,7 @@ class Dispatcher:
             group.then, group.ended = _as_it_is, True  # a CONFIG GET behind it must know
         elif command is _OBJECT:
             group.take(command, argv)  # the state knows whether the key is there
-            group.then = partial(self._view.listener.uses.answer, self._state.database, argv[2])
+            group.then = partial(self._view.registry.uses.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
             # Chance comes from here: a state machine has none (rule S4).
@@ -286,7 +286,7 @@ class Dispatcher:
             group.silent = group.silent and self._state.replies is not Replies.NONE
             self.transactions.end()
             self._state.reset()
-            self._view.listener.forget(self._state)
+            self._view.registry.forget(self._state)
             group.say(self._state, self._counts, _RESET)
             if self._log_out is not None:
                 group.ended = True  # what follows comes from another user, or from none
@@ -294,8 +294,8 @@ class Dispatcher:
         else:
             database, began = self._state.database, monotonic_ns()
             group.say(self._state, self._counts, run(self._state, self._view, argv))
-            if (took := monotonic_ns() - began) >= self._view.listener.slow_log.limit_ns:
-                self._view.listener.slow_log.add(self._state, argv, took)
+            if (took := monotonic_ns() - began) >= self._view.registry.slow_log.limit_ns:
+                self._view.registry.slow_log.add(self._state, argv, took)
             if self._state.database != database:
                 self.transactions.change_database()
 

@@ -14,7 +14,7 @@ from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.connection import ClientConnection
-from balsadb.server.clients.listener import Listener
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.security.accounts import Identity
 
 REPLIES_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -134,7 +134,7 @@ class InProcessTransport(asyncio.Transport):
 
 
 async def run(
-    listener: Listener,
+    registry: ClientRegistry,
     who: Identity,
     ends: tuple[Endpoint, Endpoint],
     commands: Sequence[Sequence[bytes]],
@@ -148,10 +148,10 @@ async def run(
     Commands that wait for something answer at once. With `listen_seconds` they don't, and what they tell in
     that time is returned, as for MONITOR. Raises TooLong, and TimeoutError when the outcome is open.
     """
-    if not listener.admits(who[0]):
+    if not registry.admits(who[0]):
         return encode_reply(TOO_MANY_CLIENTS, False)
     transport = InProcessTransport(*ends, b"".join(map(encode_command, commands)), listen_seconds)
-    connection = ClientConnection(listener)
+    connection = ClientConnection(registry)
     connection.connection_made(transport)
     if not transport.is_closing():
         connection.state.name = b"dashboard"

@@ -9,7 +9,7 @@ right.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from balsadb.kv.reply import Refusal
 from balsadb.kv.table import lookup
@@ -20,11 +20,9 @@ from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, WRONG_P
 from balsadb.server.clients.connection import ClientConnection
 from balsadb.server.clients.guards import Lock
 from balsadb.server.clients.login import Login
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.security.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.security.passwords import NO_USER
-
-if TYPE_CHECKING:
-    from balsadb.server.clients.listener import Listener
 
 LOGIN_SECONDS_MAX: Final = 10.0
 """A client that has not logged in by then is closed."""
@@ -40,10 +38,6 @@ PIECE_BYTES_MAX: Final = 16 * 1024
 checked, but for the rest of one group: thousands may wait for the same answer."""
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 """Of all replies before a log-in."""
-SHARE: Final = 4
-"""A quarter of the places is for connections that have not logged in."""
-STRANGERS_MIN: Final = 8
-"""At least this many may be there at once, on a node with few places."""
 
 _PIECE: Final = bytearray(PIECE_BYTES_MAX)
 """Where the event loop puts a piece of input. One for all: it is emptied before the next connection reads."""
@@ -52,41 +46,6 @@ _TOO_LONG: Final = {
     b"Protocol error: invalid multibulk length": b"unauthenticated multibulk length",
     b"Protocol error: invalid bulk length": b"unauthenticated bulk length",
 }
-
-
-class Strangers:
-    """The connections that have not logged in, the oldest first, within their share of the places."""
-
-    def __init__(self, clients_max: int) -> None:
-        self._max = max(STRANGERS_MIN, clients_max // SHARE)
-        self._connections: dict[LoginConnection, None] = {}
-
-    def __len__(self) -> int:
-        """Return how many there are."""
-        return len(self._connections)
-
-    def add(self, connection: LoginConnection, has_room: bool) -> bool:
-        """Take one more, in place of the oldest one that says nothing if need be; False: there is no place.
-
-        `has_room` tells whether all connections together, of clients as well, may be one more. Were the
-        oldest one kept, a client that opens connections and leaves them would shut all others out.
-        """
-        if len(self._connections) >= self._max or not has_room:
-            idle = next((other for other in self._connections if not other.checking), None)
-            if idle is None:
-                return False
-            idle.drop()
-        self._connections[connection] = None
-        return True
-
-    def discard(self, connection: LoginConnection) -> None:
-        """Forget one that has logged in or gone."""
-        self._connections.pop(connection, None)
-
-    def close(self) -> None:
-        """Close them all."""
-        for connection in list(self._connections):
-            connection.drop()
 
 
 class LoginConnection(asyncio.BufferedProtocol):
@@ -98,12 +57,12 @@ class LoginConnection(asyncio.BufferedProtocol):
         "_closing",
         "_data",
         "_eof",
-        "_listener",
         "_lock",
         "_logins",
         "_looping",
         "_parser",
         "_received",
+        "_registry",
         "_sent",
         "_state",
         "_timer",
@@ -111,11 +70,11 @@ class LoginConnection(asyncio.BufferedProtocol):
         "checking",
     )
 
-    def __init__(self, listener: Listener, logins: Logins) -> None:
-        self._listener = listener
+    def __init__(self, registry: ClientRegistry, logins: Logins) -> None:
+        self._registry = registry
         self._logins = logins
         self._state = ClientState(0)
-        self._lock = Lock(self._state, listener.counts)
+        self._lock = Lock(self._state, registry.counts)
         self._parser = CommandParser(ARGUMENTS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX)
         self._data = b""
         """Input of which commands are left; the next one begins at `_at`."""
@@ -142,7 +101,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         """Begin to wait for a log-in, if there is a place."""
         self._transport = cast(asyncio.Transport, transport)
         self._state.user = NO_USER
-        if not self._listener.strangers.add(self, self._listener.has_room):
+        if not self._registry.strangers.add(self, self._registry.room > 0):
             self._transport.write(encode_reply(TOO_MANY_CLIENTS, False))
             self._transport.close()
             self._closing, self._transport = self._transport, None
@@ -164,7 +123,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     def _let_go(self) -> None:
         self._transport = self._closing = None
         self._data, self._at = b"", 0
-        self._listener.strangers.discard(self)
+        self._registry.strangers.discard(self)
         if self._attempt is not None:
             self._attempt.cancel()
         if self._timer is not None:
@@ -222,7 +181,7 @@ class LoginConnection(asyncio.BufferedProtocol):
                 self._take(command)
 
     def _take(self, command: list[bytes]) -> None:
-        self._listener.scheduler.commands_processed += 1
+        self._registry.scheduler.commands_processed += 1
         group = self._lock.sort([command])
         for _, literal in group.literals:
             self._write(literal)
@@ -274,12 +233,12 @@ class LoginConnection(asyncio.BufferedProtocol):
         transport = self._transport
         if transport is None:
             return
-        if refusal is None and self._listener.admits(login.user):
+        if refusal is None and self._registry.admits(login.user):
             self._make_room(transport, login)
             return
         refusal = refusal or TOO_MANY_CLIENTS
         self.checking = False
-        self._listener.counts.refused(lookup(login.argv[0]), refusal)
+        self._registry.counts.refused(lookup(login.argv[0]), refusal)
         self._write(encode_reply(refusal, False))
         if refusal is WRONG_PASSWORD:
             self._state.failed_logins += 1
@@ -296,13 +255,13 @@ class LoginConnection(asyncio.BufferedProtocol):
             return
         data = self._data[self._at :]
         self._let_go()
-        client = ClientConnection(self._listener)
+        client = ClientConnection(self._registry)
         transport.set_protocol(cast(asyncio.BaseProtocol, client))
         client.connection_made(transport)
         if transport.is_closing():
             return
         state = client.state
-        reply = logged_in(state, self._listener.view, login)
+        reply = logged_in(state, self._registry.view, login)
         transport.write(encode_reply(reply, state.resp3))
         client.user_changed()
         transport.resume_reading()

@@ -6,12 +6,10 @@ A client that sends or asks for much has a slice in each turn, in which it goes 
 from __future__ import annotations
 
 from time import perf_counter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from balsadb.server.clients.client import Client
 from balsadb.server.runtime.driver import Driver
-
-if TYPE_CHECKING:
-    from balsadb.server.clients.connection import ClientConnection
 
 HELD_BYTES_HIGH: Final = 32 * 1024 * 1024
 """Past this many bytes of unanswered requests on this node no client is read; half of the refusing bound."""
@@ -38,12 +36,12 @@ class Scheduler:
         self.commands_processed_max = TURN_COMMANDS_MAX
         """When `commands_processed` has come so far, whatever else arrives waits for the next turn."""
         self._resumes_left = TURN_RESUMES_MAX
-        self._waiting: dict[ClientConnection, None] = {}
+        self._waiting: dict[Client, None] = {}
         """Clients with more input than they had a turn for, or that are not read; the one that waits longest
         is first. A dict, so that each is in it once."""
-        self._gathering: dict[ClientConnection, None] = {}
+        self._gathering: dict[Client, None] = {}
         """Those whose commands of this turn are passed on together at its end."""
-        self._writing: dict[ClientConnection, None] = {}
+        self._writing: dict[Client, None] = {}
         """Clients with more replies than were written at once; the one that waits longest is first."""
         self._until = 0.0
         """When this turn's time for input is over; 0 when none was spent."""
@@ -58,15 +56,15 @@ class Scheduler:
         """Tell whether clients that send little may be served although this turn has had its commands."""
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
-    def go_on_later(self, connection: ClientConnection) -> None:
+    def go_on_later(self, connection: Client) -> None:
         """Let a connection go on after all others that wait, and not while the node is overloaded."""
         self._waiting[connection] = None
 
-    def gathers(self, connection: ClientConnection) -> None:
+    def gathers(self, connection: Client) -> None:
         """Let a connection pass on what it has parsed when all had their turn."""
         self._gathering[connection] = None
 
-    def write_later(self, connection: ClientConnection) -> None:
+    def write_later(self, connection: Client) -> None:
         """Let a connection write more replies after those of all others."""
         self._writing[connection] = None
 

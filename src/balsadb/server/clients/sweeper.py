@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.buffers import ClientBuffers
+from balsadb.server.clients.client import Client
 from balsadb.server.clients.scheduler import Scheduler
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime.memory import give_back
 from balsadb.server.runtime.periodic import Periodic
-
-if TYPE_CHECKING:
-    from balsadb.server.clients.connection import ClientConnection
 
 SWEEP_SECONDS: Final = 1.0
 """How often stuck clients are looked for."""
@@ -30,7 +28,7 @@ class Sweeper:
 
     def __init__(
         self,
-        connections: Mapping[int, ClientConnection],
+        connections: Mapping[int, Client],
         buffers: ClientBuffers,
         scheduler: Scheduler,
         replica: Replica,
@@ -43,9 +41,9 @@ class Sweeper:
         self.idle_ms_max = idle_ms_max
         """A client that is silent for as long is closed; 0: none is."""
         self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
-        self._to_sweep: list[list[ClientConnection]] = []
+        self._to_sweep: list[list[Client]] = []
         """What is left of the sweep under way."""
-        self.lively: set[ClientConnection] = set()
+        self.lively: set[Client] = set()
         """Clients that were written to, are stuck or hold something since the last sweep: only they need
         a look, and there may be ten thousand others."""
         self._most_buffered = 0
@@ -63,7 +61,7 @@ class Sweeper:
         """Close clients that are silent for as long, from now on; 0: none."""
         self.idle_ms_max = idle_ms_max
 
-    def look_after(self, connection: ClientConnection) -> None:
+    def look_after(self, connection: Client) -> None:
         """Have the next sweep look at a client."""
         self.lively.add(connection)
 
@@ -74,7 +72,7 @@ class Sweeper:
             self._give_back()
         self.sweep(self._to_sweep.pop())
 
-    def to_look_at(self) -> list[ClientConnection]:
+    def to_look_at(self) -> list[Client]:
         """Return the clients that a sweep has to look at."""
         clients = list(self._connections.values() if self.idle_ms_max else self.lively)
         self.lively.clear()
@@ -86,7 +84,7 @@ class Sweeper:
             self._most_buffered = self._buffers.total_bytes
             asyncio.get_running_loop().run_in_executor(None, give_back)
 
-    def sweep(self, connections: Sequence[ClientConnection]) -> None:
+    def sweep(self, connections: Sequence[Client]) -> None:
         """Close clients that are stuck or idle: they hold memory and a place."""
         for connection in connections:
             try:
@@ -94,7 +92,7 @@ class Sweeper:
             except Exception as error:
                 connection.fail(error)
 
-    def _look_at(self, connection: ClientConnection) -> None:
+    def _look_at(self, connection: Client) -> None:
         if connection.transport is None:
             return
         now_ms = self._replica.now_ms
@@ -111,7 +109,7 @@ class Sweeper:
             connection.weigh()  # a little unread input is not reported otherwise
             self.lively.add(connection)
 
-    def _is_idle(self, connection: ClientConnection, now_ms: int) -> bool:
+    def _is_idle(self, connection: Client, now_ms: int) -> bool:
         """Tell whether a client has said nothing for too long, by the monotonic clock."""
         last_ms = connection.state.last_command_ms
         if last_ms != connection.noticed_ms or connection.awaits_answers:

@@ -32,7 +32,7 @@ from balsadb.kv.reply import Refusal
 from balsadb.kv.rights import Rights
 from balsadb.kv.table import COMMANDS
 from balsadb.server.clients import in_process
-from balsadb.server.clients.listener import Listener
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.observability.access import NO_CREDENTIALS, Access, refuse
 from balsadb.server.security.accounts import Identity
 from balsadb.server.security.passwords import DEFAULT
@@ -84,10 +84,15 @@ class Console:
     """What the dashboard of one node may do."""
 
     def __init__(
-        self, listener: Listener, access: Access, own_names: Collection[str], *, reads_only: bool = False
+        self,
+        registry: ClientRegistry,
+        access: Access,
+        own_names: Collection[str],
+        *,
+        reads_only: bool = False,
     ) -> None:
         """`own_names` are hosts by which browsers may call this node; addresses always are."""
-        self._listener = listener
+        self._registry = registry
         self._access = access
         self._own_names = {"localhost", *map(str.lower, own_names)}
         self._reads_only = reads_only
@@ -241,7 +246,7 @@ class Console:
             return refuse(refusal, {})
         try:
             replies = await in_process.run(
-                self._listener,
+                self._registry,
                 who,
                 (_end(request, "peername"), _end(request, "sockname")),
                 commands,

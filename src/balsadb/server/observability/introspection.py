@@ -16,6 +16,7 @@ from balsadb.server.clients.commands.facts import Facts, member_facts, node_fact
 from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swapped_bytes
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.listener import Listener
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.subscriptions import Kind
 from balsadb.server.observability.change_reporter import ChangeReporter
 from balsadb.server.observability.history import History
@@ -57,6 +58,7 @@ class Parts(NamedTuple):
     wal: Wal
     checkpoints: CheckpointWriter
     listener: Listener
+    registry: ClientRegistry
     peers: Peers
     sender: SnapshotSender
     receiver: SnapshotReceiver
@@ -82,7 +84,7 @@ class Introspection:
         self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
         self.history = History(
-            lambda: parts.listener.scheduler.commands_processed,
+            lambda: parts.registry.scheduler.commands_processed,
             {"commit": self.stages.commit, "sync": self.stages.sync, "turn": self.stages.turn},
         )
         self._sampling = Periodic("taking a sample", SAMPLE_SECONDS, self._sample)
@@ -107,7 +109,7 @@ class Introspection:
 
     def _synced(self, seconds: float) -> None:
         self.stages.sync.add(seconds)
-        self.parts.listener.slow_log.latency.add(SYNC, seconds)
+        self.parts.registry.slow_log.latency.add(SYNC, seconds)
 
     def _why_handing_over(self) -> str:
         if self.stopping:
@@ -144,8 +146,8 @@ class Introspection:
             "unready": parts.view.status().unready or "",
             **times,
             "recent_leader_changes": self.leadership.recent(parts.clock.wall_ms() - RECENT_CHANGES_MS),
-            "commands": parts.listener.scheduler.commands_processed,
-            "connections": len(parts.listener.clients()),
+            "commands": parts.registry.scheduler.commands_processed,
+            "connections": len(parts.registry.clients()),
             "sessions": len(parts.replica.machine.sessions),
             "log_bytes": parts.wal.bytes,
             "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
@@ -175,7 +177,7 @@ class Introspection:
             "peak.allocated": max(peak_bytes(), resident),
             "total.allocated": resident,
             "swapped": swapped_bytes(),
-            "clients.normal": parts.listener.buffers.total_bytes,
+            "clients.normal": parts.registry.buffers.total_bytes,
             "requests": parts.replica.requests.held_bytes,
             "records.changed": parts.replica.machine.changed_bytes,
             "records.cached": store.cached_bytes,
@@ -186,14 +188,14 @@ class Introspection:
     def tallies(self) -> dict[str, int]:
         """Return what INFO shows beside the node's status, by its names."""
         parts, samples = self.parts, self.history.samples
-        subscriptions, observed = parts.listener.subscriptions, parts.replica.machine.observed
+        subscriptions, observed = parts.registry.subscriptions, parts.replica.machine.observed
         return {
-            "maxclients": parts.listener.clients_max,
-            "mem_clients_normal": parts.listener.buffers.total_bytes,
+            "maxclients": parts.registry.clients_max,
+            "mem_clients_normal": parts.registry.buffers.total_bytes,
             "aof_current_size": parts.wal.bytes,
             "instantaneous_ops_per_sec": round(samples[-1].commands_per_second) if samples else 0,
-            "rejected_connections": parts.listener.connections_refused,
-            "total_error_replies": sum(parts.listener.counts.codes.values()),
+            "rejected_connections": parts.registry.connections_refused,
+            "total_error_replies": sum(parts.registry.counts.codes.values()),
             "expired_keys": observed.expired,
             "keyspace_hits": observed.hits,
             "keyspace_misses": observed.misses,

@@ -150,7 +150,7 @@ class NodeCollector(Collector):
         yield from (connected, silence, lag)
 
     def _commands(self) -> Iterator[Metric]:
-        counts = self._introspection.parts.listener.counts
+        counts = self._introspection.parts.registry.counts
         received = CounterMetricFamily(
             "balsadb_commands",
             "Commands received from clients; those in a MULTI count when they are queued.",
@@ -187,7 +187,7 @@ class NodeCollector(Collector):
 
     def _sizes(self, status: NodeStatus) -> Iterator[Metric]:
         parts = self._introspection.parts
-        listener, replica, checkpoints = parts.listener, parts.replica, parts.checkpoints
+        registry, replica, checkpoints = parts.registry, parts.replica, parts.checkpoints
         yield _gauge("keys", "Keys in all databases, roughly.", status.keys)
         by_database = _family("database_keys", "Keys in each database, roughly.", "database")
         for number, keys in enumerate(status.keys_by_database):
@@ -199,11 +199,11 @@ class NodeCollector(Collector):
         yield _gauge("cuts_waiting", "Checkpoints that are not in RocksDB yet.", checkpoints.waiting)
         yield _counter("cuts", "Checkpoints of the state written.", checkpoints.written)
         yield _counter("cut_bytes", "Bytes of all checkpoints written.", checkpoints.written_bytes)
-        yield _gauge("client_connections", "Open client connections.", len(listener.clients()))
+        yield _gauge("client_connections", "Open client connections.", len(registry.clients()))
         yield _counter(
-            "client_connections_opened", "Client connections accepted.", listener.connections_received
+            "client_connections_opened", "Client connections accepted.", registry.connections_received
         )
-        buffered = listener.buffers.total_bytes
+        buffered = registry.buffers.total_bytes
         yield _gauge("client_buffered_bytes", "Unfinished commands and unread replies of clients.", buffered)
         yield _gauge(
             "request_held_bytes", "Bytes of requests that have no answer yet.", replica.requests.held_bytes

@@ -26,6 +26,7 @@ from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.sentinel import MasterWatch
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.listener import Listener
+from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.settings import Settings
 from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.clients.tracking import Tracking
@@ -114,7 +115,7 @@ class Node:
         self._admission = Admission(self.replica, data.directory, digest, config.peer_address)
         self._logins.accounts.serve(self.replica, self._admission)
         self._make_driver(stack)
-        self._listener = Listener(
+        self._registry = ClientRegistry(
             self._driver,
             self,
             self._clock,
@@ -123,7 +124,7 @@ class Node:
             config.client_idle_ms,
             self._logins,
         )
-        self._listener.certificates = self.certificates
+        self._listener = Listener(self._registry, self.certificates)
         self._update_addresses()
         self._watch(stack, await self._make_peers())
         await self._serve(stack)
@@ -227,6 +228,7 @@ class Node:
                 self._data.wal,
                 self._checkpoints,
                 self._listener,
+                self._registry,
                 self._peers,
                 self._sender,
                 receiver,
@@ -239,7 +241,7 @@ class Node:
         stack.callback(self._introspection.stop)
 
     def _tell_master(self) -> None:
-        self._listener.subscriptions.publish(self._master_watch.switched(self.status()))
+        self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
     async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
         """Ask a member for the others, since there is nothing here that names them."""
@@ -346,7 +348,7 @@ class Node:
         if self.config.dashboard_commands != "no":
             names = {parse_address(one)[0] for one in (address, self.config.advertise)}
             reads_only = self.config.dashboard_commands == "read-only"
-            console = Console(self._listener, access, names, reads_only=reads_only)
+            console = Console(self._registry, access, names, reads_only=reads_only)
         app = http.create_app(self.unready, backups, self._introspection, access, console)
         certificates = (
             make_certificates(self.config, "optional" if self.config.tls_ca else "no") if exposed else None
@@ -373,7 +375,7 @@ class Node:
         # Requests end in turns of the drive loop; nothing there signals the end of the last one.
         while not self.replica.idle and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(TICK_SECONDS)
-        self._listener.finished(self.replica.stop())
+        self._registry.finished(self.replica.stop())
 
     # ------------------------------------------------------ NodeView for commands
 
@@ -417,8 +419,8 @@ class Node:
             boot=replica.boot,
             stale_ms=replica.stale_ms(self._clock.monotonic_ms()),
             stale_limit_ms=replica.options.stale_read_ms,
-            connections_received=self._listener.connections_received,
-            commands_processed=self._listener.scheduler.commands_processed,
+            connections_received=self._registry.connections_received,
+            commands_processed=self._registry.scheduler.commands_processed,
         )
 
     def figures(self) -> Mapping[str, int | str]:
@@ -439,30 +441,30 @@ class Node:
 
     def clients(self) -> Sequence[ClientState]:
         """Return the open client connections."""
-        return self._listener.clients()
+        return self._registry.clients()
 
     def unblock(self, client: int, refusal: Refusal | None) -> bool:
         """End the wait of a client's command; tell whether it waited."""
-        return self._listener.unblock_client(client, refusal)
+        return self._registry.unblock_client(client, refusal)
 
     def count_copies(self, client: int, argv: list[bytes]) -> Reply:
         """Answer a WAIT or WAITAOF of a client at once."""
-        return self._listener.count_copies(client, argv)
+        return self._registry.count_copies(client, argv)
 
     @property
-    def listener(self) -> Listener:
+    def registry(self) -> ClientRegistry:
         """The client port."""
-        return self._listener
+        return self._registry
 
     @property
     def tracking(self) -> Tracking:
         """What clients want to hear of keys."""
-        return self._listener.tracking
+        return self._registry.tracking
 
     @property
     def subscriptions(self) -> Subscriptions:
         """The subscribers of all channels."""
-        return self._listener.subscriptions
+        return self._registry.subscriptions
 
     @property
     def events(self) -> int:

@@ -154,7 +154,7 @@ def _type(client: ClientState) -> bytes:
 def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) == 3:
         found = [other for other in view.clients() if other.address.encode() == argv[2]]
-        view.listener.kill(found, client)
+        view.registry.kill(found, client)
         return OK if found else _NO_CLIENT
     if len(argv) % 2:
         return SYNTAX_ERROR
@@ -170,7 +170,7 @@ def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             return chosen
         found = [other for other in found if chosen(other)]
     found = [other for other in found if not (skip_me and other is client)]
-    view.listener.kill(found, client)
+    view.registry.kill(found, client)
     return len(found)
 
 
@@ -192,7 +192,7 @@ def _chooser(
                 return Refusal(b"ERR Unknown client type '%b'" % shown(value))
             return lambda other: _type(other) == kind
         case b"USER":
-            if not view.listener.has_user(value):
+            if not view.registry.has_user(value):
                 return Refusal(b"ERR No such user '%b'" % shown(value))
             return lambda other: other.user == value
         case b"MAXAGE":
@@ -208,14 +208,14 @@ def _pause(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) > 4 or mode not in (b"ALL", b"WRITE"):
         return _BAD_MODE
     try:
-        view.listener.pause.begin(take_timeout_ms(argv[2]), mode == b"WRITE")
+        view.registry.pause.begin(take_timeout_ms(argv[2]), mode == b"WRITE")
     except Refused as refused:
         return refused.refusal
     return OK
 
 
 def _unpause(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    view.listener.resume()
+    view.registry.resume()
     return OK
 
 
@@ -223,7 +223,7 @@ def monitor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """MONITOR: what the client sees from now on, and when it is closed, stands in `clients.monitors`."""
     if len(argv) != 1:
         return wrong_arity(b"monitor")
-    view.listener.monitors.add(client)
+    view.registry.monitors.add(client)
     return OK
 
 

@@ -58,23 +58,23 @@ class _Live(NamedTuple):
 _LIVE: Final[AbstractMapping[bytes, _Live]] = {
     b"latency-monitor-threshold": _Live(
         Number(0),
-        lambda view: view.listener.slow_log.latency.threshold_ms,
-        lambda view, value: view.listener.slow_log.choose_latency(value),
+        lambda view: view.registry.slow_log.latency.threshold_ms,
+        lambda view, value: view.registry.slow_log.choose_latency(value),
     ),
     b"slowlog-log-slower-than": _Live(
         SLOWER_THAN_US,
-        lambda view: view.listener.slow_log.slower_than_us,
-        lambda view, value: view.listener.slow_log.choose(value),
+        lambda view: view.registry.slow_log.slower_than_us,
+        lambda view, value: view.registry.slow_log.choose(value),
     ),
     b"slowlog-max-len": _Live(
         SLOW_COMMANDS,
-        lambda view: view.listener.slow_log.entries_max,
-        lambda view, value: view.listener.slow_log.keep(value),
+        lambda view: view.registry.slow_log.entries_max,
+        lambda view, value: view.registry.slow_log.keep(value),
     ),
     b"timeout": _Live(
         Number(0, most=2**31 - 1),
-        lambda view: view.listener.sweeper.idle_ms_max // 1000,
-        lambda view, value: view.listener.sweeper.close_idle(value * 1000),
+        lambda view: view.registry.sweeper.idle_ms_max // 1000,
+        lambda view, value: view.registry.sweeper.close_idle(value * 1000),
     ),
     b"tracking-table-max-keys": _Live(
         TRACKED_KEYS,
@@ -95,7 +95,7 @@ def _parameters(view: NodeView) -> dict[bytes, bytes]:
         **view.settings.shown(),
         _EVENTS: show_classes(view.events),
         **{name: b"%d" % live.get(view) for name, live in _LIVE.items()},
-        b"maxclients": b"%d" % view.listener.clients_max,
+        b"maxclients": b"%d" % view.registry.clients_max,
         b"bind": host.encode("utf-8", "replace"),
         b"port": b"%d" % port,
     }
@@ -149,7 +149,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
     if b"maxmemory-policy" in values:
-        view.listener.uses.choose(values[b"maxmemory-policy"])
+        view.registry.uses.choose(values[b"maxmemory-policy"])
     view.settings.update(values)
     return OK
 

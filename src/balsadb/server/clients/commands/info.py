@@ -224,7 +224,7 @@ def _cpu(status: NodeStatus, view: NodeView) -> Fields:
 
 
 def _errors(status: NodeStatus, view: NodeView) -> Fields:
-    codes = view.listener.counts.codes
+    codes = view.registry.counts.codes
     return [(f"errorstat_{code.decode()}", f"count={number}") for code, number in codes.items() if number]
 
 

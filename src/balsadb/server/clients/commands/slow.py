@@ -29,11 +29,11 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     count = integer(argv[2]) if len(argv) == 3 else COUNT
     if count is None or count < -1:
         return _BAD_COUNT
-    entries = [*view.listener.slow_log.entries]
+    entries = [*view.registry.slow_log.entries]
     found: list[Reply] = []
     for entry in entries if count < 0 else entries[:count]:
         words = entry.words
-        if not view.listener.may_give(client, words):
+        if not view.registry.may_give(client, words):
             words = [words[0], *[REDACTED] * len(words[1:])]
         found.append(
             [entry.number, entry.time_s, entry.took_us, [*words], entry.address.encode(), entry.name]
@@ -42,11 +42,11 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _length(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return len(view.listener.slow_log.entries)
+    return len(view.registry.slow_log.entries)
 
 
 def _forget(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    view.listener.slow_log.entries.clear()
+    view.registry.slow_log.entries.clear()
     return OK
 
 
@@ -54,15 +54,15 @@ SLOWLOG: Final = Family(b"SLOWLOG", {b"GET": _get, b"LEN": _length, b"RESET": _f
 
 
 def _latest(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return [[*event] for event in view.listener.slow_log.latency.events]
+    return [[*event] for event in view.registry.slow_log.latency.events]
 
 
 def _history(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return [[*sample] for sample in view.listener.slow_log.latency.history(argv[2])]
+    return [[*sample] for sample in view.registry.slow_log.latency.history(argv[2])]
 
 
 def _reset(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return view.listener.slow_log.latency.reset(argv[2:])
+    return view.registry.slow_log.latency.reset(argv[2:])
 
 
 def _histogram(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -70,7 +70,7 @@ def _histogram(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    latency = view.listener.slow_log.latency
+    latency = view.registry.slow_log.latency
     if not latency.threshold_ms:
         return Text(
             b"Nothing is noted: say what is too long, in milliseconds, by "

@@ -108,8 +108,8 @@ class IdleLimit(Protocol):
     def close_idle(self, idle_ms_max: int, /) -> None: ...
 
 
-class ClientPort(Protocol):
-    """What the commands of operators need of the `Listener`, which says what each of these is."""
+class RegistryView(Protocol):
+    """What the commands of operators need of the `ClientRegistry`, which says what each of these is."""
 
     clients_max: int
     counts: CommandCounts
@@ -161,7 +161,7 @@ class NodeView(Protocol):
         ...
 
     @property
-    def listener(self) -> ClientPort:
+    def registry(self) -> RegistryView:
         """The client port: all connections of the node, and what operators want to know of them."""
         ...
 
