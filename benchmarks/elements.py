@@ -57,9 +57,9 @@ REMOVALS = {
     "hash": ("DEL", "hash"),
     "list": ("FLUSHDB",),
     "set": ("EXPIRE", "set", "0"),
-    "ranks": ("RENAME", "ranks", "other"),
+    "ranks": ("UNLINK", "ranks"),
 }
-"""By the name of each collection."""
+"""By the name of each collection. Before that each is renamed."""
 MEMORY_FACTOR_MAX = 3.0
 CACHE_MIB = 256
 WHOLE_CACHE_MIB = 65_536
@@ -256,7 +256,9 @@ def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Na
         if "rates" in parts:
             verdicts += compare(ours, redis, kind, elements, options)
         if "removal" in parts:
-            verdicts.append(remove(ours, kind, elements, options))
+            verdicts.append(remove(ours, ("RENAME", kind, "other"), elements, options))
+            resp_call(ours.leader_address(), "RENAME", "other", kind)
+            verdicts.append(remove(ours, REMOVALS[kind], elements, options))
     return verdicts
 
 
@@ -301,11 +303,12 @@ def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
 # -- removal ----------------------------------------------------------------------------------------------
 
 
-def remove(ours: Ours, kind: str, elements: int, options: argparse.Namespace) -> Verdict:
+def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.Namespace) -> Verdict:
     """Take a collection away while clients set keys. The log of slow commands tells if that took long."""
-    address, command = ours.leader_address(), REMOVALS[kind]
+    address = ours.leader_address()
     resp_call(address, "CONFIG", "SET", "slowlog-log-slower-than", str(APPLIED_US_MAX))
     resp_call(address, "CONFIG", "SET", "slowlog-max-len", "10000")
+    resp_call(address, "SLOWLOG", "RESET")
     ours.rest()
     usual = statistics.median(_p99(address, options.seconds) for _ in range(options.rounds))
     caller = _Caller(address, *command)

@@ -4,7 +4,8 @@
 
 The load runs in periods of some seconds. Beside it, processes that have nothing to do with BalsaDB take the
 machine's own pauses: one on each processor that only sleeps, and one that syncs a file. Each period with a
-long wait is printed with those, and with the longest turn and sync that the nodes have counted.
+long wait is printed with those, with the share of the processors that the host of a virtual machine has
+withheld, and with the longest turn and sync that the nodes have counted.
 """
 
 from __future__ import annotations
@@ -100,6 +101,12 @@ def longest_ms(counts: Counter[tuple[str, float]], name: str) -> float:
     )
 
 
+def stolen_seconds() -> float:
+    """Return for how long the host has kept a processor of this machine waiting, on average."""
+    ticks = int(Path("/proc/stat").read_text().split(maxsplit=9)[8])
+    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def measure(ours: Ours, processors: list[Probe], disk: Probe, options: argparse.Namespace) -> list[Verdict]:
     """Run all periods, and print those with long waits."""
     results, own = [], []
@@ -107,8 +114,10 @@ def measure(ours: Ours, processors: list[Probe], disk: Probe, options: argparse.
     for period in range(math.ceil(options.seconds / PERIOD_SECONDS)):
         for probe in (*processors, disk):
             probe.take_ms()
+        stolen_before = stolen_seconds()
         result = load_resp(ours.cluster.servers, "SET", options.clients, 1, PERIOD_SECONDS, rate=options.rate)
         stood_ms, synced_ms = max(probe.take_ms() for probe in processors), disk.take_ms()
+        stolen = (stolen_seconds() - stolen_before) / PERIOD_SECONDS
         counts = count_durations(ours)
         counts, before = counts - before, counts
         results.append(result)
@@ -117,8 +126,9 @@ def measure(ours: Ours, processors: list[Probe], disk: Probe, options: argparse.
         if result.maximum > options.shown_ms:
             print(
                 f"at {period * PERIOD_SECONDS:3.0f} s a client waited {result.maximum:3.0f} ms. "
-                f"Probes: processor {stood_ms:3.0f} ms, sync {synced_ms:3.0f} ms. Nodes: turns within "
-                f"{longest_ms(counts, 'turn'):g} ms, syncs within {longest_ms(counts, 'wal_sync'):g} ms",
+                f"Probes: processor {stood_ms:3.0f} ms, sync {synced_ms:3.0f} ms. Stolen: {stolen:.0%}. "
+                f"Nodes: turns within {longest_ms(counts, 'turn'):g} ms, "
+                f"syncs within {longest_ms(counts, 'wal_sync'):g} ms",
                 flush=True,
             )
     p50, p99 = (statistics.median(some) for some in zip(*[(r.p50, r.p99) for r in results], strict=True))

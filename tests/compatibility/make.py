@@ -1,6 +1,6 @@
 """Makes the fixture of the present version: what it writes to disk, to a backup, and to other servers.
 
-    python tests/compatibility/make.py v0.2.0
+    python tests/compatibility/make.py v0.3.0
 
 A fixture that is there is not replaced: those of versions that are out are facts.
 """
@@ -26,6 +26,7 @@ sys.path.insert(0, str(HERE.parent))
 
 from balsadb.address import parse_address  # noqa: E402
 from balsadb.cli.backup import backup  # noqa: E402
+from balsadb.cli.contact import Contact  # noqa: E402
 from balsadb.client.ask import ask  # noqa: E402
 from balsadb.server.runtime.node import Node  # noqa: E402
 from balsadb.version import __version__  # noqa: E402
@@ -57,6 +58,12 @@ COLLECTIONS: tuple[tuple[str | int, ...], ...] = (
     ("SCRIPT", "LOAD", SCRIPT),
 )
 """In the state on disk."""
+PATCHED: tuple[tuple[str | int, ...], ...] = (
+    ("LSET", "large list", 498, "replaced"),
+    ("LREM", "large list", 1, "item 499"),
+    ("RPUSH", "large list", "last"),
+)
+"""There too, as patches of pages: a checkpoint later."""
 LATER: tuple[tuple[str | int, ...], ...] = (
     ("LPUSH", "large list", "first"),
     ("DEL", "dropped list"),
@@ -71,6 +78,7 @@ QUESTIONS: tuple[tuple[str | int, ...], ...] = (
     ("LRANGE", "small list", 0, -1),
     ("LLEN", "large list"),
     ("LRANGE", "large list", 498, 501),
+    ("LINDEX", "large list", -1),
     ("EXISTS", "dropped list"),
     ("SMEMBERS", "set"),
     ("ZRANGE", "sorted set", 0, -1, "WITHSCORES"),
@@ -83,9 +91,8 @@ NOT_DATA = {"LOCK", "LOG", "META.tmp", "spare.tmp", "END.tmp"}
 """Made anew by every start: locks, RocksDB's own notes, files in the making."""
 
 
-def main() -> None:
-    """Make `tests/compatibility/<name>/`."""
-    target = HERE / sys.argv[1]
+def make(target: Path) -> None:
+    """Make a fixture in a directory."""
     target.mkdir(exist_ok=True)
     if any(target.iterdir()):
         raise SystemExit(f"{target} holds a fixture; it is never made again")
@@ -105,11 +112,13 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
         await do("SET", "far", "away", "PXAT", FAR_MS)
         session = await do("SESSION", "OPEN", "a nonce", TTL_MS)
         length = await do("ONCE", session, 1, 1, "APPEND", "once", "x")
-        for command in COLLECTIONS:
-            await do(*command)
-        await do("RAFT", "SNAPSHOT")
-        while not node.status().snapshot_index:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        for commands in COLLECTIONS, PATCHED:
+            for command in commands:
+                await do(*command)
+            applied = node.replica.machine.applied_index
+            await do("RAFT", "SNAPSHOT")
+            while node.status().snapshot_index < applied:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
         # What follows is in the log alone, and a later version must apply it.
         await do("SET", "key-03", "changed")
         await do("DEL", "key-04")
@@ -119,7 +128,7 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
         total = await do("ONCE", session, 2, 1, "INCR", "counter")
         index, digest = await do("RAFT", "DIGEST")
         with contextlib.redirect_stdout(io.StringIO()):
-            await asyncio.to_thread(backup, str(backup_file), node.config.http_listen, None, 30, False)
+            await asyncio.to_thread(backup, str(backup_file), node.config.http_listen, Contact(), 30, False)
         keys = {f"key-{number:02}": f"value-{number}" for number in range(20) if number != 4}
         keys |= {"key-03": "changed", "far": "away", "once": "x", "counter": "42"}
         return {
@@ -186,4 +195,4 @@ def _greetings() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    main()
+    make(HERE / sys.argv[1])

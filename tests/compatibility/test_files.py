@@ -8,16 +8,19 @@ import shutil
 from pathlib import Path
 
 import pytest
+from rocksdict import Options, Rdict
 
 import installed
 from balsadb.address import parse_address
 from balsadb.client.ask import ask
 from balsadb.kv.databases import keys_among
+from balsadb.kv.names import is_patch
 from balsadb.storage.backup import verify_backup
+from balsadb.storage.checkpoint_batch import stored_name
 from balsadb.storage.files import OsFiles
 from balsadb.storage.inspect import inspect
 from balsadb.storage.restore import restore
-from compatibility.make import SCRIPT, as_json
+from compatibility.make import SCRIPT, as_json, make
 from server.lone_node import lone_node
 
 HERE = Path(__file__).parent
@@ -77,6 +80,11 @@ def test_there_is_a_fixture_and_each_is_small():
         }
 
 
+def test_this_version_can_make_one(tmp_path):
+    make(tmp_path / "new")
+    assert inspect(str(unpack(tmp_path / "new", tmp_path))).sound
+
+
 def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_path):
     expected = expected_of(fixture)
     data = unpack(fixture, tmp_path)
@@ -119,6 +127,15 @@ def test_what_this_version_adds_to_it_is_there_after_the_next_start(fixture, tmp
             await check_keys(Client(node), {**expected, "keys": expected["keys"] | {"new": "value"}})
 
     asyncio.run(scenario())
+
+
+def test_a_state_with_patches_is_among_them(tmp_path):
+    data = unpack(HERE / "v0.3.0", tmp_path)
+    state = Rdict(str(next(data.rglob("CURRENT")).parent), Options(raw_mode=True))
+    try:
+        assert any(is_patch(stored_name(key)) for key, _ in state.items())
+    finally:
+        state.close()
 
 
 def test_inspect_finds_nothing_wrong_with_it(fixture, tmp_path):
