@@ -216,6 +216,16 @@ BZPOPMAX key [key] 0
 BZMPOP 0 2 key key MIN|MAX [COUNT count]
 """
 
+FIELD_EXPIRY = """
+HEXPIREAT key moment [NX|XX|GT|LT] FIELDS 2 field field
+HPEXPIREAT key moment_ms [NX|XX|GT|LT] FIELDS 1 field
+HEXPIRETIME key FIELDS 2 field field
+HPEXPIRETIME key FIELDS 3 field field field
+HPERSIST key FIELDS 2 field field
+HEXPIRE key 0 FIELDS 1 field
+"""
+"""Needs a Redis 7.4."""
+
 OTHER_BEFORE_7_4 = {b"BITCOUNT", b"BITPOS", b"XREAD", b"XREADGROUP", b"ZRANK", b"ZREVRANK"}
 """Older ones have other words for it, or have their answer before they read all words."""
 DRAWN = {b"SRANDMEMBER", b"HRANDFIELD", b"ZRANDMEMBER"}
@@ -274,6 +284,8 @@ WORDS: dict[str, list[bytes]] = {
     "unit": [b"m", b"km", b"KM", b"km", b"ft", b"mi", b"parsec"],
     "db": [b"1", b"0", b"1", b"16", b"x"],
     "name": [b"-", b"+", b"[m3", b"(m3", b"[m7", b"(", b"[", b"(\x01", b"m3", b"[x", b""],
+    "moment": [b"4000000000", b"4000000001", b"4100000000", b"1", b"0", b"-1", b"x", b"9" * 15],
+    "moment_ms": [b"4000000000000", b"4000000000500", b"4100000000001", b"1", b"-1", b"x", b"9" * 15],
     "far": [b"1000000", b"x", b"0"],
 }
 TOKEN = re.compile(r"\[[^]]*\]|\([^)]*\)\+|\S+")
@@ -367,7 +379,8 @@ def compare(redis: Redis, argv: list[bytes], reply: Reply, theirs: Any) -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
-    draw, ours, done = Draw(seed), Upgraded(), 0
+    grammar = GRAMMAR + (FIELD_EXPIRY if redis.version >= (7, 4) else "")
+    draw, ours, done = Draw(seed, grammar), Upgraded(), 0
     while done < COMMANDS_A_SEED:
         commands = [draw.command() for _ in range(draw.random.randrange(1, 40))]
         expected = parse(redis.ask(commands))

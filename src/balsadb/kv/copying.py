@@ -29,7 +29,7 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     space.select(selected)
     if former is not None and not replace:
         return False
-    value = _copy(space, record[0], database)
+    value = _copy(space, record[0], to, database)
     space.select(database)
     refusal = space.replace(to, value, deadline_of(record), former)
     space.select(selected)
@@ -38,12 +38,14 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     return True
 
 
-def _copy(space: Keyspace, value: Value, database: int) -> Value:
+def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
     """Return the same value for a key of a database, with pages of its own. Raises Refused when that is
     too much."""
-    if not isinstance(value, Collection) or not value.pages:
+    pages = _pages(space, value) if isinstance(value, Collection) else []
+    # The key is written with a hint at its deadline, and MOVE removes the other one afterwards.
+    space.check_room(to, 3 * len(to) + (len(value) if isinstance(value, bytes) else 0))
+    if not isinstance(value, Collection) or not pages:
         return value
-    pages = _pages(space, value)
     copy = value.copy()
     copy.birth = space.bear()
     selected = space.database

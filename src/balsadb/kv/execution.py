@@ -46,7 +46,7 @@ from balsadb.kv.refusals import (
     unknown_command,
     wrong_arity,
 )
-from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status
+from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status, value_bytes
 from balsadb.kv.table import COMMANDS, lookup
 
 _Runner: TypeAlias = tuple[Handler, int, int]
@@ -54,6 +54,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 
 _ONCE: Final = COMMANDS[b"ONCE"]
 _OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
+_STATUS: Final = Status
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
 """Small enough for compiled code to compare it without making an object."""
@@ -220,7 +221,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             reply = OVER_BUDGET
         else:
             reply = _run_oddly_written(space, argv, position)
-        if type(reply) is bytes or type(reply) is list:
+        if type(reply) is not _STATUS:
             # rule S5: a few bytes of log can ask for gigabytes of replies, on every replica.
             space.spent += _size(reply)
         replies.append(reply)
@@ -407,10 +408,12 @@ def _find_inside(runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: R
 
 
 def _size(reply: Reply) -> int:
-    """Return about how many bytes of values a command's reply has."""
+    """Return `value_bytes`; for the usual replies without a call of what is not compiled."""
     if isinstance(reply, bytes):
         return len(reply)
-    return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
+    if isinstance(reply, list):
+        return sum(_size(item) for item in reply)
+    return 0 if reply is None or isinstance(reply, int) or type(reply) is _STATUS else value_bytes(reply)
 
 
 # ----------------------------------------------------------------------- reads

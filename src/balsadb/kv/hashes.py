@@ -92,7 +92,7 @@ class Hash:
     def take_due(self, now_ms: int, limit: int) -> int:
         """Remove up to `limit` fields that are due; return the next deadline, or 0 when there is none."""
         due = Tree(self._space, self._collection, DEADLINES)
-        for key in due.key_range(0, min(limit, due.rank(_DEADLINE.pack(now_ms + 1)))):
+        for key, _ in due.item_range(0, min(limit, due.rank(_DEADLINE.pack(now_ms + 1))), partly=True):
             self.tree.pop(key[_DEADLINE.size :])
             due.pop(key)
         return self.next_deadline

@@ -2,7 +2,7 @@
 
 A write either happens as a whole or returns the refusal that the command answers, so a command that makes
 its one write last has all its effects or none. A command that changes a collection step by step first asks
-for room (`spend`), which raises the refusal; behind that nothing refuses any more.
+for room (`spend`, `check_room`), which raises the refusal; behind that nothing refuses any more.
 """
 
 from __future__ import annotations
@@ -347,6 +347,13 @@ class Keyspace(RecordSpace):
         if self.spent + size > CHANGE_BYTES_MAX:
             raise Refused(OVER_BUDGET)
         self.spent += size
+
+    def check_room(self, key: bytes, size: int) -> None:
+        """Raise Refused unless a key and `size` bytes can be written. For commands that change two keys."""
+        if len(key) > KEY_BYTES_MAX:
+            raise Refused(KEY_TOO_LONG)
+        if self.spent + size > CHANGE_BYTES_MAX:
+            raise Refused(OVER_BUDGET)
 
     def collection(self, key: bytes, kind: int) -> Collection | None:
         """Return the collection of a key to be read, or None. Raises Refused when the key holds something

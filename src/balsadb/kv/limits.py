@@ -27,6 +27,8 @@ ITEMS_MAX: Final = 131_072
 most."""
 ITEMS_PASSED_MAX: Final = 1_048_576
 """The same where items are only compared, a leaf at a time."""
+LOOKUPS_MAX: Final = 4 * ITEMS_MAX
+"""Items times the keys in which one command looks each of them up."""
 LOOKED_BYTES: Final = 512
 """This many bytes of a string that a command goes through count as much as an item."""
 EXPIRED_PER_ENTRY_MAX: Final = 1_000

@@ -167,6 +167,11 @@ class Leaf(Page):
         """How many items it has."""
         return len(self.keys) or len(self.values)
 
+    @property
+    def content_bytes(self) -> int:
+        """The bytes of their keys and values."""
+        return self.size - PAGE_BYTES - ITEM_BYTES * self.count
+
     def insert(self, at: int, key: bytes | None, value: Any) -> None:
         """Insert an item. None stands for no key, or no value."""
         size = ITEM_BYTES

@@ -59,13 +59,11 @@ class Ranking:
         self.ranks.pop(score_prefix(former) + member)
         return former  # type: ignore[no-any-return]
 
-    def cut_out(self, start: int, count: int) -> list[tuple[bytes, float]]:
-        """Take the members of some ranks away; return them with their scores."""
-        found = self.by_rank(start, count)
-        self.ranks.remove(start, count)
+    def cut_out(self, start: int, found: list[tuple[bytes, float]]) -> None:
+        """Take the members away that `by_rank` has found from a rank on."""
+        self.ranks.remove(start, len(found))
         for member, _ in found:
             self.members.pop(member)
-        return found
 
     def names_by_rank(self, start: int, count: int) -> list[bytes]:
         """Return the members of some ranks."""

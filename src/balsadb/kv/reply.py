@@ -119,6 +119,20 @@ Reply: TypeAlias = (
 
 OK: Final = Status(b"OK")
 QUEUED: Final = Status(b"QUEUED")
+_PAIRED: Final = Mapping, Pairs, Keyed
+
+
+def value_bytes(reply: Reply) -> int:
+    """Return how many bytes the strings in a reply have."""
+    if isinstance(reply, bytes):
+        return len(reply)
+    if isinstance(reply, list):
+        return sum([len(item) if type(item) is bytes else value_bytes(item) for item in reply])
+    if isinstance(reply, Distinct):
+        return value_bytes(reply.items)
+    if isinstance(reply, _PAIRED):
+        return sum([value_bytes(key) + value_bytes(value) for key, value in reply.pairs])
+    return 0
 
 
 # -------------------------------------------------------------- replies that are kept

@@ -187,13 +187,15 @@ class Stream:
         oldest = NODE_ENTRIES - (self.added + more - size) % NODE_ENTRIES
         return 0 if count < oldest else count - (count - oldest) % NODE_ENTRIES
 
-    def between(self, first: bytes, last: bytes, count: int, backwards: bool = False) -> list[Entry]:
-        """Return up to `count` entries from one id to another, both included."""
+    def between(
+        self, first: bytes, last: bytes, count: int, backwards: bool = False, *, partly: bool = False
+    ) -> list[Entry]:
+        """Return up to `count` entries from one id to another, both included; see `Tree.item_range`."""
         start, behind = self.entries.rank(first), next_id(last)
         end = len(self) if behind is None else self.entries.rank(behind)
         size = min(count, max(0, end - start))
         if not backwards:
-            return self.entries.item_range(start, size)
+            return self.entries.item_range(start, size, partly=partly)
         return self.entries.item_range(end - size, size)[::-1]
 
     def find_group(self, name: bytes) -> Group | None:

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from balsadb.compiled import mypyc_attr
 from balsadb.errors import InvariantError
+from balsadb.kv.limits import REPLY_BYTES_MAX
 from balsadb.kv.names import page_name
 from balsadb.kv.pages import (
     ITEM_BYTES,
@@ -31,6 +32,7 @@ from balsadb.kv.pages import (
     make_leaf,
 )
 from balsadb.kv.record_space import RecordSpace
+from balsadb.kv.refusals import REPLY_TOO_LONG, Refused
 
 LEAF_ITEMS: Final = 64
 """Items of a leaf."""
@@ -113,25 +115,38 @@ class Tree:
             count -= taken
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
-        """Return the keys of items from a position on."""
-        found: list[bytes] = []
-        left = len(self) - start
-        left = left if count is None else min(left, count)
-        while len(found) < left:
-            leaf, at = self._find(start + len(found))
-            found += leaf.keys[at : at + left - len(found)]
-        self._space.looked += len(found)
-        return found
+        """Return the keys of items from a position on. Raises Refused when no reply could hold the items."""
+        return self._range(start, count, False)[0]
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
-        """Return the values of items from a position on."""
-        chunks = self.chunks(start, len(self) if count is None else count)
-        return [value for _, values in chunks for value in values]
+        """Return their values in the same way."""
+        return self._range(start, count, False)[1]
 
-    def item_range(self, start: int = 0, count: int | None = None) -> list[tuple[bytes, Any]]:
-        """Return keys with values of items from a position on."""
-        chunks = self.chunks(start, len(self) if count is None else count)
-        return [item for keys, values in chunks for item in zip(keys, values, strict=True)]
+    def item_range(
+        self, start: int = 0, count: int | None = None, *, partly: bool = False
+    ) -> list[tuple[bytes, Any]]:
+        """Return keys with values in the same way, or `partly`: as many as a reply holds, at least one."""
+        keys, values = self._range(start, count, partly)
+        return list(zip(keys, values or [None] * len(keys), strict=True))
+
+    def _range(self, start: int, count: int | None, partly: bool) -> tuple[list[bytes], list[Any]]:
+        keys: list[bytes] = []
+        values: list[Any] = []
+        left = len(self) - start
+        left = left if count is None else min(left, count)
+        taken = size = 0
+        while taken < left:
+            leaf, at = self._find(start + taken)
+            size += leaf.content_bytes
+            if size > REPLY_BYTES_MAX and taken:
+                if partly:
+                    break
+                raise Refused(REPLY_TOO_LONG)  # before all of it has come into memory
+            keys += leaf.keys[at : at + left - taken]
+            values += leaf.values[at : at + left - taken]
+            taken = len(keys) or len(values)
+        self._space.looked += taken
+        return keys, values
 
     def _find(self, position: int) -> tuple[Leaf, int]:
         node = self._collection.roots[self._which]

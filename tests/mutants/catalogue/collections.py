@@ -4,6 +4,38 @@ from mutants.catalogue.mutant import TYPES, mutant, scripted
 
 COLLECTIONS = (
     scripted(
+        "a split loses an element",
+        "S4",
+        "kv/test_tree.py::test_list_tree_is_a_list",
+        (
+            "kv.tree:_halves",
+            "left = make_leaf(keys[:middle], values[:middle])",
+            "left = make_leaf(keys[: middle - 1], values[: middle - 1])",
+        ),
+    ),
+    scripted(
+        "a branch counts elements that were taken away",
+        "S4",
+        "kv/test_tree.py::test_list_tree_is_a_list",
+        ("kv.tree:Tree._cut_out", "counts[place] -= count", "counts[place] -= 1"),
+    ),
+    scripted(
+        "a field that has expired still counts",
+        "S6",
+        "kv/test_field_expiry.py",
+        ("kv.hashes:Hash.__len__", "return len(self.tree) - due", "return len(self.tree)"),
+    ),
+    scripted(
+        "a move that is refused loses its element",
+        "S5",
+        "kv/test_refused_commands.py::test_a_command_that_meets_a_limit_changes_nothing",
+        (
+            "kv.commands.lists:move",
+            "space.check_room(destination, len(source) + len(destination) + len(element))",
+            "pass",
+        ),
+    ),
+    scripted(
         "a page that a checkpoint holds changes under it",
         "C1",
         "kv/test_tree.py::test_frozen_pages_never_change",

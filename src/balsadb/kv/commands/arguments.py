@@ -6,8 +6,8 @@ from math import ceil
 from typing import Final
 
 from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.limits import ITEMS_MAX
-from balsadb.kv.refusals import NOT_A_FLOAT, NOT_AN_INTEGER, Refused, wrong_arity
+from balsadb.kv.limits import ITEMS_MAX, LOOKUPS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.refusals import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, Refused, wrong_arity
 from balsadb.kv.reply import Refusal
 from balsadb.kv.scores import parse_score
 
@@ -68,6 +68,19 @@ def check_items(count: int, command: bytes, instead: bytes) -> None:
                 b"ERR %b would have to look at more than %d elements; use %b" % (command, ITEMS_MAX, instead)
             )
         )
+
+
+def check_lookups(count: int, command: bytes) -> None:
+    """Refuse to look elements up in other keys more often than one command may."""
+    if count > LOOKUPS_MAX:
+        text = b"ERR %b would have to look up more than %d elements; use fewer keys" % (command, LOOKUPS_MAX)
+        raise Refused(Refusal(text))
+
+
+def check_reply(size: int) -> None:
+    """Refuse to gather more bytes than a reply may hold."""
+    if size > REPLY_BYTES_MAX:
+        raise Refused(REPLY_TOO_LONG)
 
 
 def slice_bounds(start: int, stop: int, count: int) -> tuple[int, int]:

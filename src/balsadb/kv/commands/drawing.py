@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
-from balsadb.kv.commands.arguments import take_negatable
+from balsadb.kv.commands.arguments import check_reply, take_negatable
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.pages import weight
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import Refusal
 
@@ -28,8 +30,20 @@ def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
     return count, len(argv) == 4
 
 
-def draw(space: Keyspace, size: int, count: int | None) -> list[int]:
-    """Return positions among `size` items: different ones, or for a negative count any."""
+def draw(
+    space: Keyspace, item_at: Callable[[int], tuple[bytes, Any]], size: int, count: int | None
+) -> list[tuple[bytes, Any]]:
+    """Return some of `size` items: different ones, or for a negative count any."""
+    found: list[tuple[bytes, Any]] = []
+    total = 0
+    for place in _places(space, size, count):
+        found.append(item_at(place))
+        total += len(found[-1][0]) + weight(found[-1][1])
+        check_reply(total)
+    return found
+
+
+def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
     if not size or count == 0:
         return []
     chance = space.chance()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, check_pairs, take_integer
+from balsadb.kv.commands.arguments import check_items, check_pairs, check_reply, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.expiry import suits
@@ -84,7 +84,14 @@ def hget(space: Keyspace, argv: list[bytes]) -> Reply:
 def hmget(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the values of several fields, nil for each one absent."""
     found = find(space, argv[1])
-    return [None if found is None else found.get(field) for field in argv[2:]]
+    values: list[Reply] = []
+    size = 0
+    for field in argv[2:]:
+        value = None if found is None else found.get(field)
+        values.append(value)
+        size += len(value or b"")
+        check_reply(size)
+    return values
 
 
 @_hash.command("HDEL", -3, "2.0.0", "write fast", "1:RW delete", "key field [field ...]")
@@ -202,11 +209,12 @@ def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
     count, with_values = take_drawing(argv, b"WITHVALUES")
     found = find(space, argv[1])
     pairs: list[tuple[Reply, Reply]] = []
-    if found is not None and found.expires:
+    if found is not None and len(found) < len(found.tree):  # some are due, and not removed yet
         items = _all(space, argv)
-        pairs += [items[at] for at in draw(space, len(items), count)]
+        pairs += draw(space, items.__getitem__, len(items), count)
     elif found is not None:
-        pairs += [found.tree.at(at) for at in draw(space, len(found.tree), count)]
+        drawn = draw(space, found.tree.at, len(found.tree), count)
+        pairs += [(field, value[0] if type(value) is list else value) for field, value in drawn]
     if count is None:
         return pairs[0][0] if pairs else None
     return Pairs(pairs) if with_values else [field for field, _ in pairs]
@@ -253,6 +261,7 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
 
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     """HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...], and the like."""
+    seen = find(space, argv[1])  # Redis refuses another type first
     time = take_integer(argv[2])
     if time < 0:
         return _NEGATIVE
@@ -263,7 +272,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     if argv[3].upper() in (b"NX", b"XX", b"GT", b"LT"):
         conditions.add(argv[3].upper())
     fields = _take_fields(argv, 3 + len(conditions))
-    if find(space, argv[1]) is None:
+    if seen is None:
         return [-2] * len(fields)
     found, collection = own(space, argv)
     replies: list[Reply] = []
@@ -287,8 +296,8 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
 @_hash.command("HPERSIST", -5, "7.4.0", "write fast", "1:RW update", "key FIELDS numfields field [field ...]")
 def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
     """Let fields not expire; 1 for each that would have."""
-    fields = _take_fields(argv, 2)
-    if find(space, argv[1]) is None:
+    seen, fields = find(space, argv[1]), _take_fields(argv, 2)
+    if seen is None:
         return [-2] * len(fields)
     found, _ = own(space, argv)
     replies: list[Reply] = []
@@ -306,8 +315,7 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     """HTTL key FIELDS numfields field [field ...], and the like."""
-    fields = _take_fields(argv, 2)
-    found = find(space, argv[1])
+    found, fields = find(space, argv[1]), _take_fields(argv, 2)
     replies: list[Reply] = []
     for field in fields:
         deadline = None if found is None else found.deadline(field)

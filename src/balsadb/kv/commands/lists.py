@@ -52,16 +52,15 @@ def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
 def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
     """Take up to `count` elements away from an end that there is; return them in the order of their going."""
     space.spend(len(key))
+    found: list[bytes] = []
+    if count > 1 and (seen := find(space, key)) is not None and len(seen) > 1:
+        found = seen.value_range(0 if left else max(0, len(seen) - count), count)  # it may refuse
     collection = space.own(key, LIST)
     tree = Tree(space, collection)
-    size = len(tree)
-    count = min(count, size)
-    start = 0 if left else size - count
-    if count == 1:
-        found = [tree.take(start)]
+    if found:
+        tree.remove(0 if left else len(tree) - len(found), len(found))
     else:
-        found = tree.value_range(start, count)
-        tree.remove(start, count)
+        found = [tree.take(0 if left else len(tree) - 1)]
     space.settle(key, collection)
     return found if left else found[::-1]
 
@@ -155,9 +154,12 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
         return None
     find(space, destination)  # refused before anything is changed
     element: bytes = tree.at(0 if from_left else len(tree) - 1)[1]
-    space.spend(len(source) + len(destination) + len(element))
-    pop(space, source, 1, from_left)
-    push(space, destination, [element], to_left)
+    space.check_room(destination, len(source) + len(destination) + len(element))
+    if source == destination and len(tree) == 1:
+        space.own(source, LIST)  # the key must not go in between, and its deadline with it
+    else:
+        pop(space, source, 1, from_left)
+        push(space, destination, [element], to_left)
     return element
 
 
@@ -335,9 +337,8 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
     space.spend(len(argv[1]))
     if not count:
         space.drop(argv[1])
-    elif size - count > count and count <= ITEMS_MAX:
+    elif size - count > count and (kept := _few(tree, start, count)):
         # What goes is more than what stays: it goes at once, however much it is.
-        kept = tree.value_range(start, count)
         tree = Tree(space, space.renew(argv[1], LIST))
         for element in kept:
             tree.insert(len(tree), element)
@@ -347,6 +348,14 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
         tree.remove(start + count, size - start - count)
         tree.remove(0, start)
     return OK
+
+
+def _few(tree: Tree, start: int, count: int) -> list[bytes]:
+    """Return elements from a position on, or none when one command may not write as many anew."""
+    try:
+        return tree.value_range(start, count) if count <= ITEMS_MAX else []
+    except Refused:
+        return []
 
 
 # ------------------------------------------------------------------- by value
@@ -367,9 +376,9 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
     return found[::-1][:most] if backwards else found[:most]
 
 
-def _check_passed(tree: Tree, command: bytes, instead: bytes) -> None:
-    if len(tree) > ITEMS_PASSED_MAX:
-        check_items(len(tree), command, instead)
+def _check_passed(count: int, command: bytes, instead: bytes) -> None:
+    if count > ITEMS_PASSED_MAX:
+        check_items(count, command, instead)
 
 
 @_list.command("LREM", 4, "1.0.0", "write", "1:RW delete", "key count element")
@@ -380,8 +389,9 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return 0
-    _check_passed(tree, b"LREM", b"a shorter list")
+    _check_passed(len(tree), b"LREM", b"a shorter list")
     places = _places(tree, argv[3], abs(count) or len(tree), count < 0, len(tree))
+    check_items(len(places), b"LREM", b"a count")
     if places:
         space.spend(len(argv[1]))
         collection = space.own(argv[1], LIST)
@@ -401,7 +411,7 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return 0
-    _check_passed(tree, b"LINSERT", b"a shorter list")
+    _check_passed(len(tree), b"LINSERT", b"a shorter list")
     places = _places(tree, argv[3], 1, False, len(tree))
     if not places:
         return -1
@@ -439,10 +449,10 @@ def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     found: list[int] = []
     if tree is not None:
-        if not passed:
-            _check_passed(tree, b"LPOS", b"MAXLEN")
+        passed = min(passed or len(tree), len(tree))
+        _check_passed(passed, b"LPOS", b"a small MAXLEN")
         most = abs(rank) - 1 + (1 if count < 0 else count or len(tree))
-        found = _places(tree, argv[2], most, rank < 0, passed or len(tree))[abs(rank) - 1 :]
+        found = _places(tree, argv[2], most, rank < 0, passed)[abs(rank) - 1 :]
     if count < 0:
         return found[0] if found else None
     return list(found)

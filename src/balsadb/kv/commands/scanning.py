@@ -69,15 +69,11 @@ def scan_tree(
     if collection is None:
         return b"0", []
     tree = Tree(space, collection)
-    start, count, then = 0, len(tree), b"0"
+    start, count = 0, len(tree)
     if collection.pages:
         start = tree.rank(space.cursors.position(cursor)) if cursor else 0
         count = min(options.count, COUNT_MAX)
-        if start + count < len(tree):
-            then = b"%d" % space.cursors.cursor(tree.at(start + count)[0])
-    found: list[tuple[bytes, Any]] = []
-    for keys, values in tree.chunks(start, count):
-        for at, key in enumerate(keys):
-            if options.glob.matches(key):
-                found.append((key, values[at] if values else None))
-    return then, found
+    items = tree.item_range(start, count, partly=True)
+    end = start + len(items)
+    then = b"%d" % space.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
+    return then, [item for item in items if options.glob.matches(item[0])]

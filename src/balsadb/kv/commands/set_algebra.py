@@ -8,9 +8,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.arguments import check_items, take_integer, take_score
+from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_integer, take_score
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.sets import take_limit
+from balsadb.kv.commands.sets import take_limit, without
 from balsadb.kv.commands.sorted_sets import reply_scored, store
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.pages import SET, SORTED_SET, Collection
@@ -76,18 +76,24 @@ class _Input:
 
 def _union(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
     found: dict[bytes, float] = {}
+    size = 0
     for one in inputs:
         for member, score in one.scored_members():
+            size += 0 if member in found else len(member)
             found[member] = aggregate(found[member], score) if member in found else score
+        check_reply(size)
     return list(found.items())
 
 
 def _inter(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
     smallest = min(inputs, key=len)
     found: _Scored = []
+    lookups = 0
     for member, _ in smallest.scored_members():
+        check_lookups(lookups, b"ZINTER")
         total: float | None = None
         for one in inputs:
+            lookups += 1
             score = one.score(member)
             if score is None:
                 break
@@ -99,9 +105,9 @@ def _inter(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
 
 
 def _diff(inputs: list[_Input], _: _Aggregate) -> _Scored:
-    return [
-        item for item in inputs[0].scored_members() if all(one.score(item[0]) is None for one in inputs[1:])
-    ]
+    scores = dict(inputs[0].scored_members())
+    left = without(list(scores), [one.tree for one in inputs[1:]], b"ZDIFF")
+    return [(member, scores[member]) for member in left]
 
 
 _HOW: Final = {b"ZUNION": _union, b"ZINTER": _inter, b"ZDIFF": _diff}

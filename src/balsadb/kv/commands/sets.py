@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, take_count, take_integer
+from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
@@ -99,6 +99,7 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
     if tree.get(member) is ABSENT:
         return 0
     if source != destination:
+        space.check_room(destination, 0)
         space.spend(sum(len(word) for word in argv))
         collection = space.own(source, SET)
         Tree(space, collection).pop(member)
@@ -122,8 +123,7 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return None if count is None else Distinct([])
-    places = draw(space, len(tree), count)
-    members = [tree.at(place)[0] for place in places]
+    members = [member for member, _ in draw(space, tree.at, len(tree), count)]
     if members:
         space.spend(len(argv[1]) + sum(map(len, members)))
         collection = space.own(argv[1], SET)
@@ -143,8 +143,8 @@ def srandmember(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     count, _ = take_drawing(argv, b"")
     tree = find(space, argv[1])
-    places = [] if tree is None else draw(space, len(tree), count)
-    members: list[Reply] = [] if tree is None else [tree.at(place)[0] for place in places]
+    drawn = [] if tree is None else draw(space, tree.at, len(tree), count)
+    members: list[Reply] = [member for member, _ in drawn]
     if count is None:
         return members[0] if members else None
     return members
@@ -179,8 +179,17 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
     smallest, *others = sorted(present, key=len)
     check_items(len(smallest), command, b"smaller sets")
     found: list[bytes] = []
+    lookups = size = 0
     for members, _ in smallest.chunks(0, len(smallest)):
-        found += [member for member in members if all(tree.get(member) is not ABSENT for tree in others)]
+        for tree in others:
+            lookups += len(members)
+            check_lookups(lookups, command)
+            members = [member for member in members if tree.get(member) is not ABSENT]
+            if not members:
+                break
+        found += members
+        size += sum(len(member) for member in members)
+        check_reply(size)
         if len(found) >= most:
             break
     return found[:most]
@@ -189,7 +198,14 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
 def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
     trees = [tree for key in keys if (tree := find(space, key)) is not None]
     check_items(sum(map(len, trees)), command, b"SSCAN of each set")
-    return sorted({member for tree in trees for member in tree.key_range()})
+    found: set[bytes] = set()
+    size = 0
+    for tree in trees:
+        new = [member for member in tree.key_range() if member not in found]
+        found.update(new)
+        size += sum(len(member) for member in new)
+        check_reply(size)
+    return sorted(found)
 
 
 def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
@@ -197,8 +213,18 @@ def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
     if first is None:
         return []
     check_items(len(first), command, b"smaller sets")
-    rest = [tree for tree in others if tree is not None]
-    return [member for member in first.key_range() if all(tree.get(member) is ABSENT for tree in rest)]
+    return without(first.key_range(), others, command)
+
+
+def without(members: list[bytes], trees: list[Tree | None], command: bytes) -> list[bytes]:
+    """Return the members that none of the trees has."""
+    lookups = 0
+    for tree in trees:
+        if tree is not None:
+            lookups += len(members)
+            check_lookups(lookups, command)
+            members = [member for member in members if tree.get(member) is ABSENT]
+    return members
 
 
 @_set.command("SINTER", -2, "1.0.0", "readonly", "1..-1:RO access", "key [key ...]", tips=_UNSORTED)

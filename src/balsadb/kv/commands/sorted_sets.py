@@ -416,10 +416,20 @@ def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
     check_items(count, argv[0].upper(), b"smaller steps")
     if count:
         space.spend(sum(len(word) for word in argv))
-        ranking, collection = own(space, argv[1])
-        ranking.cut_out(start, count)
-        space.settle(argv[1], collection)
+        _cut_out(space, argv[1], start, count)
     return count
+
+
+def _cut_out(space: Keyspace, key: bytes, start: int, count: int) -> list[tuple[bytes, float]]:
+    """Take the members of some ranks away, from the end with a negative `start`; return them."""
+    seen = find(space, key)
+    assert seen is not None
+    start = max(0, len(seen) + start) if start < 0 else start
+    found = seen.by_rank(start, count)  # it may refuse
+    ranking, collection = own(space, key)
+    ranking.cut_out(start, found)
+    space.settle(key, collection)
+    return found
 
 
 @_zset.command("ZREMRANGEBYRANK", 4, "2.0.0", "write", "1:RW delete", "key start stop")
@@ -463,11 +473,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
 def pop(space: Keyspace, key: bytes, count: int, lowest: bool) -> list[tuple[bytes, float]]:
     """Take up to `count` members away from an end of a sorted set that is there."""
     space.spend(len(key))
-    ranking, collection = own(space, key)
-    size = len(ranking)
-    count = min(count, size)
-    found = ranking.cut_out(0 if lowest else size - count, count)
-    space.settle(key, collection)
+    found = _cut_out(space, key, 0 if lowest else -count, count)
     return found if lowest else found[::-1]
 
 
@@ -564,7 +570,7 @@ def zrandmember(space: Keyspace, argv: list[bytes]) -> Reply:
     ranking = find(space, argv[1])
     found: list[tuple[bytes, float]] = []
     if ranking is not None:
-        found = [ranking.members.at(place) for place in draw(space, len(ranking), count)]
+        found = draw(space, ranking.members.at, len(ranking), count)
     if count is None:
         return found[0][0] if found else None
     return reply_scored(found, with_scores)

@@ -6,7 +6,7 @@ import math
 from functools import partial
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.arguments import check_items, take_integer
+from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.hashes import Hash
 from balsadb.kv.keyspace import Keyspace
@@ -57,6 +57,19 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
     return value if isinstance(value, bytes) else None
 
 
+def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
+    """Return what each pattern names for each element."""
+    check_lookups(len(elements) * len(patterns), b"SORT")
+    found: list[bytes | None] = []
+    size = 0
+    for element in elements:
+        for pattern in patterns:
+            found.append(_look_up(space, pattern, element))
+            size += len(found[-1] or b"")
+            check_reply(size)
+    return found
+
+
 class _Order:
     """What SORT asks for."""
 
@@ -101,7 +114,7 @@ class _Order:
         """Return elements in their order."""
         if self.by is not None and b"*" not in self.by:
             return elements[::-1] if self.backwards else elements
-        weights = [element if self.by is None else _look_up(space, self.by, element) for element in elements]
+        weights = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
         keys = self._texts(weights) if self.alpha else _numbers(weights, elements)
         places = sorted(range(len(elements)), key=keys.__getitem__, reverse=self.backwards)
         return [elements[place] for place in places]
@@ -147,7 +160,7 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     found = order.bring(space, _elements(space, argv[1], argv[0].upper()))
     start = max(0, order.start)
     found = found[start : start + order.count if order.count >= 0 else None]
-    replies = [_look_up(space, pattern, element) for element in found for pattern in order.gets or [b"#"]]
+    replies = _look_all_up(space, order.gets or [b"#"], found)
     if order.target is None:
         return list(replies)
     return _store(space, order.target, [reply or b"" for reply in replies])

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
+from balsadb.kv.commands.arguments import check_reply, take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import ITEMS_MAX
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import Keyed, NullArray, Refusal, Reply
+from balsadb.kv.reply import Keyed, NullArray, Refusal, Reply, value_bytes
 from balsadb.kv.streams import (
     ACTIVE,
     DELIVERED,
@@ -119,6 +119,7 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
     asked = _Reading(space, argv, False)
     found: list[tuple[Reply, Reply]] = []
     ids: list[bytes] = []
+    size = 0
     for key, word in zip(asked.keys, asked.ids, strict=True):
         if word == b">":
             return _NOT_IN_XREAD
@@ -128,9 +129,12 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
         start = next_id(after)
         if stream is None or start is None:
             continue
-        entries = stream.between(start, LAST, asked.count)
+        entries = stream.between(start, LAST, asked.count, partly=True)
         if entries:
             found.append((key, show_entries(entries)))
+            size += value_bytes(found[-1][1])
+            if len(found) > 1:
+                check_reply(size)
     if found:
         return Keyed(found)
     if asked.block_ms < 0:
@@ -197,7 +201,7 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
     consumer = group.take_consumer(asked.consumer, space.log_time_ms)
     consumer[SEEN] = space.log_time_ms
     start = next_id(group.plain[DELIVERED])
-    entries = [] if start is None else stream.between(start, LAST, asked.count)
+    entries = [] if start is None else stream.between(start, LAST, asked.count, partly=True)
     if not entries:
         return None
     stream, group = _own_group(space, key, asked.group, True)
