@@ -102,7 +102,7 @@ HOT = (
 )
 """What every command, every log entry or every simulated event passes through, below src/balsadb."""
 LEFT_OUT = ("__init__.py", "floats.py")
-"""The compiler breaks down over the constants of `floats.py`, which nobody waits for."""
+"""The compiler breaks down over the constants of `floats.py`, which is rarely used."""
 BY_HAND = ("server/runtime/sync_loop.c",) if sys.platform == "linux" else ()
 """Modules that are written in C: the compiler's own code never lets go of Python's lock."""
 

@@ -310,7 +310,7 @@ def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.
     resp_call(address, "CONFIG", "SET", "slowlog-max-len", "10000")
     resp_call(address, "SLOWLOG", "RESET")
     ours.rest()
-    usual = statistics.median(_p99(address, options.seconds) for _ in range(options.rounds))
+    usual = statistics.median(_p99(address, REMOVED_SECONDS) for _ in range(3))
     caller = _Caller(address, *command)
     caller.start()
     during = _p99(address, REMOVED_SECONDS)

@@ -44,7 +44,7 @@ CALL_SECONDS = 60.0
 TOKENS_PER_KEY = 100
 """Then a worker begins a new key: a value that grew without end would measure copying."""
 PLAIN_SHARE = 20
-"""One of so many operations is a plain client's."""
+"""One of this many operations is a plain client's."""
 DOWN_SECONDS = 1.0
 """How long a killed leader stays away, and a paused one silent."""
 START_SECONDS = 60.0
@@ -120,7 +120,7 @@ class Result:
 
 
 class Load:
-    """Clerks with several calls under way each, until so many operations are done."""
+    """Clerks with several calls under way each, until this many operations are done."""
 
     def __init__(self, servers: list[str], operations: int, clerks: int, workers: int) -> None:
         self.clerks = [Clerk(servers, timeout=CALL_SECONDS, options=CLERK) for _ in range(clerks)]

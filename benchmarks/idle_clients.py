@@ -13,14 +13,14 @@ from collections.abc import Iterator
 from harness import BenchError, split_address
 
 CLIENTS_PER_ADDRESS = 4_000
-"""So many of them share one source address: there are only so many ports."""
+"""This many of them share one source address: there are only so many ports."""
 CONNECT_SECONDS = 30.0
 READY_SECONDS = 120.0
 
 
 @contextlib.contextmanager
 def idle_clients(address: str, count: int) -> Iterator[None]:
-    """Keep so many connections for as long as the block lasts. Raises BenchError when one is missing."""
+    """Keep this many connections for as long as the block lasts. Raises BenchError when one is missing."""
     command = [sys.executable, __file__, address, str(count)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin is not None

@@ -145,7 +145,7 @@ def load_resp(
     """Run one respbench for each address, all at once, with the clients shared out evenly.
 
     `operation` is SET, GET, or the commands themselves, as `respbench.c` describes them.
-    With a `rate` so many commands a second come when they come, whatever became of those before.
+    With a `rate` this many commands a second come when they come, whatever became of those before.
     """
     with ExitStack() as stack:
         processes: list[subprocess.Popen[str]] = []

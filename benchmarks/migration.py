@@ -38,7 +38,7 @@ KINDS = (
 CHANGES = "SET key:{key}0 {number} , DEL key:{key}1 , HSET key:{key}5 city {number} , RPUSH key:{key}6 more"
 TOGETHER = 1_000
 SAMPLES = 50
-"""Of so many keys each."""
+"""Of this many keys each."""
 ANSWER_SECONDS = 60.0
 LOAD_SECONDS_MAX = 4 * 3600
 

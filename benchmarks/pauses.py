@@ -85,7 +85,7 @@ def probing(prepare: Callable[[], Callable[[], object]]) -> Iterator[Probe]:
 
 
 def count_durations(ours: Ours) -> Counter[tuple[str, float]]:
-    """Return how many turns and syncs of all nodes have taken at most so many seconds."""
+    """Return how many turns and syncs of all nodes have taken at most this many seconds."""
     counts: Counter[tuple[str, float]] = Counter()
     for node in ours.cluster.nodes.values():
         with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=10) as answer:

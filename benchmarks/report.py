@@ -29,7 +29,7 @@ class Cell:
     pipeline: int = 1
     placement: str = "leader"
     rate: int = 0
-    """So many operations come a second, at random; 0: a client sends the next when it has an answer."""
+    """This many operations come a second, at random; 0: a client sends the next when it has an answer."""
 
     @property
     def label(self) -> str:
@@ -113,12 +113,12 @@ class Aim:
     """What a load should reach. None: that is not asked of it."""
 
     times_etcd: float | None = None
-    """At least so many times the rate of etcd."""
+    """At least this many times the rate of etcd."""
     p99_etcd: float | None = None
     """At most this share of etcd's p99."""
     times_redis: float | None = None
     rate: float | None = None
-    """At least so many operations a second, whatever others do."""
+    """At least this many operations a second, whatever others do."""
 
 
 AIMS = {

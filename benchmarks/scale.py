@@ -55,7 +55,7 @@ CLERK_RATE_AIM = 20_000
 VALUES = {4096: 10_000, 65536: 1_000}
 """How many keys there are, by the bytes of a value."""
 DISK_IS_THE_BOUND = 1.2
-"""A system that is so many times as fast without a disk waits for the disk more than for anything else."""
+"""A system that is this many times as fast without a disk waits for the disk more than for anything else."""
 LOOPBACK_AIM = 0.5
 """Share of what loopback moves that three copies of every value should take where the disk is no bound."""
 MEMORY = "/dev/shm"
@@ -395,7 +395,7 @@ def part_idle(directory: Path, options: argparse.Namespace) -> Found:
 
 @contextmanager
 def connected(ours: Ours, idle: int) -> Iterator[None]:
-    """Keep so many silent connections to the leader for as long as the block lasts."""
+    """Keep this many silent connections to the leader for as long as the block lasts."""
     with idle_clients(ours.leader_address(), idle):
         wait_connections(ours, idle, idle + CLIENTS)
         yield
@@ -403,7 +403,7 @@ def connected(ours: Ours, idle: int) -> Iterator[None]:
 
 
 def memory_of_each(ours: Ours, idle: int) -> float:
-    """Return how much resident memory of the leader each of so many silent connections takes."""
+    """Return how much resident memory of the leader each of this many silent connections takes."""
     (leader,) = ours.pids()["leader"]
     before = resident(leader)
     with connected(ours, idle):
@@ -411,7 +411,7 @@ def memory_of_each(ours: Ours, idle: int) -> float:
 
 
 def wait_connections(ours: Ours, least: int, most: int) -> None:
-    """Wait until the leader has so many clients: it takes a moment to notice who has come and gone."""
+    """Wait until the leader has this many clients: it takes a moment to notice who has come and gone."""
 
     def right() -> bool:
         told = resp_call(ours.leader_address(), "INFO", "clients", seconds=10.0)

@@ -9,7 +9,8 @@ footprint  one key, and then many keys, are overwritten without end: log, state 
            as they are, and the log within 2 x snapshot-log-bytes + one segment on every node
 restart    all nodes with all keys get SIGKILL; how long after its start does each answer a write and a read
 transfer   a follower's state is wiped, and its log too old; it comes back while 64 clients write
-cuts       SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how
+checkpoints
+           SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how
            long each step of a checkpoint takes by itself
 
 The exit status is 1 when the log outgrew its bound.
@@ -46,7 +47,7 @@ from report import TABLE_WIDTH
 from steps import Step, measure_steps
 from systems import Ours
 
-PARTS = ("footprint", "restart", "transfer", "cuts")
+PARTS = ("footprint", "restart", "transfer", "checkpoints")
 MIB = 1024 * 1024
 SNAPSHOT_LOG_BYTES = 64 * MIB
 """The servers' default; a segment of the log is a quarter of it."""
@@ -443,7 +444,7 @@ def run(directory: Path, options: argparse.Namespace) -> tuple[bool, dict[str, o
     """Do all parts; returns whether the log kept its bound, and all that was measured."""
     parts, keys, good = options.parts, options.keys, True
     document: dict[str, object] = {}
-    if parts != ("cuts",):
+    if parts != ("checkpoints",):
         with Ours(directory / "ours") as ours:
             if "footprint" in parts:
                 cases = [overwrite(ours, "one key", repeat(0), options.seconds)]
@@ -462,14 +463,14 @@ def run(directory: Path, options: argparse.Namespace) -> tuple[bool, dict[str, o
                 moved = transfer(ours, keys)
                 print_transfer(moved)
                 document["transfer"] = asdict(moved)
-    if "cuts" in parts:
+    if "checkpoints" in parts:
         compared = compare(
-            directory / "cuts", keys, options.runs, options.run_seconds, options.snapshot_log_bytes
+            directory / "checkpoints", keys, options.runs, options.run_seconds, options.snapshot_log_bytes
         )
         print_comparison(compared)
         steps = measure_steps(directory / "steps", keys)
         print_steps(steps, keys)
-        document["cuts"] = [asdict(pair) for pair in compared]
+        document["checkpoints"] = [asdict(pair) for pair in compared]
         document["steps"] = [asdict(step) for step in steps]
     return good, document
 

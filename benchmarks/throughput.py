@@ -165,7 +165,7 @@ def run_all(
 ) -> Findings:
     """Measure every cell `runs` times on every system, one awake at a time.
 
-    What is compared is measured one after the other, each after a `rest` of so many seconds: some machines
+    What is compared is measured one after the other, each after a `rest` of this many seconds: some machines
     change their speed from minute to minute, and may do so because they were busy for long.
     """
     findings = Findings()

@@ -50,12 +50,12 @@ P99_MS_MAX = 20.0
 IDLE_SHARE_MAX = 0.01
 """Of a processor, of all nodes together, for all clients that wait."""
 POP_TIMES_MAX = 2.0
-"""From push to pop may take so many times as long as a SET."""
+"""From push to pop may take this many times as long as a SET."""
 WATCHED_SHARE_MIN = 0.8
 """Of the SETs a second without watchers."""
 TURN_SECONDS = 0.25
 WARM_UP_SECONDS = 1.0
-EVERYBODY_HEARS = 20
+BROADCASTS = 20
 """Messages a second that go to all subscribers."""
 CONNECTS_AT_ONCE = 100
 CLIENTS_PER_ADDRESS = 4_000
@@ -129,7 +129,7 @@ class Messages:
         rows = []
         for name, channel, some, heard in (
             ("a channel each", "channel:%d", rate, 1),
-            ("one for all", "all", EVERYBODY_HEARS, self.subscribers),
+            ("one for all", "all", BROADCASTS, self.subscribers),
         ):
             await self._publish(publishers, channel, some, WARM_UP_SECONDS, heard)
             ages = sorted(await self._publish(publishers, channel, some, seconds, heard))

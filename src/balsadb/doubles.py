@@ -16,9 +16,9 @@ _PLAIN_ZEROS: Final = 7
 """Zeros that are written out before a number gets an exponent."""
 _MANTISSA_BITS: Final = 53
 _EXACT_DIGITS: Final = 15
-"""A whole number of so many digits is exact."""
+"""A whole number of this many digits is exact."""
 _DIGITS_MAX: Final = 18
-"""So many fit into 63 bits."""
+"""This many fit into 63 bits."""
 _WHOLE_MAX: Final = 2.0**62
 """Whole numbers up to here are written as such."""
 _ZERO: Final = 0x30

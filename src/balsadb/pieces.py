@@ -1,6 +1,6 @@
 """A long run of bytes that comes in pieces.
 
-A `bytearray` that grows is moved to a greater place again and again. With sixty clients that sent large
+A `bytearray` that grows is moved to a greater place again and again. With sixty clients that send large
 values at once, one piece in a hundred takes over 3 ms that way, and all clients wait. Here nothing moves
 until all has come.
 """

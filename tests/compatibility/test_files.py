@@ -131,7 +131,7 @@ def test_what_this_version_adds_to_it_is_there_after_the_next_start(fixture, tmp
 
 def test_a_state_with_patches_is_among_them(tmp_path):
     data = unpack(HERE / "v0.3.0", tmp_path)
-    state = Rdict(str(next(data.rglob("CURRENT")).parent), Options(raw_mode=True))
+    state = Rdict(str(next(data.rglob("*.sst")).parent), Options(raw_mode=True))
     try:
         assert any(is_patch(stored_name(key)) for key, _ in state.items())
     finally:

@@ -53,7 +53,7 @@ async def greet(node, greeting: bytes) -> list:
 
 
 @pytest.mark.parametrize("version", [PROTOCOL_VERSION - 1, PROTOCOL_VERSION + 1, 1000])
-def test_a_node_of_another_protocol_is_refused_with_both_numbers_and_a_line_in_the_journal(
+def test_a_node_of_another_protocol_is_refused_with_both_numbers_and_a_line_in_the_log(
     version, tmp_path, monkeypatch
 ):
     lines: list[str] = []

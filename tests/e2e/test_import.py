@@ -15,7 +15,7 @@ import redis as redis_py
 
 from balsadb import BlockingClerk
 from balsadb.cli.contact import Contact
-from balsadb.cli.migration import copying, file, files, importing, slices
+from balsadb.cli.migration import copying, files, importing, rdb_file, slices
 from balsadb.cli.migration.source import ANSWER_SECONDS, Source
 from balsadb.client.credentials import make_credentials
 from balsadb.errors import CommandError, DataError, UsageError
@@ -406,7 +406,7 @@ def test_failures_beyond_those_that_are_remembered_are_counted(
 
 @pytest.mark.parametrize("summed", [8, 13, 1_000])
 def test_nothing_comes_of_a_file_that_is_cut_or_changed(cluster, old, new, tmp_path, monkeypatch, summed):
-    monkeypatch.setattr(file, "_SUMMED_BYTES", summed)
+    monkeypatch.setattr(rdb_file, "_SUMMED_BYTES", summed)
     monkeypatch.setattr(files, "SCANNED", 1)
     old.mset({"a": "hello", "b": "world"})
     old.save()
@@ -451,7 +451,7 @@ def test_a_user_who_may_not_read_functions_exports_the_keys_and_is_told(new, tmp
     new.set("a", "1")
     contact = Contact(url_without(new, "-function"), make_credentials("few", "secret"))
     files.export(str(tmp_path / "out.rdb"), contact, 10.0)
-    assert [stored.key for stored in file.read_file(tmp_path / "out.rdb", lambda _: None, [])] == [b"a"]
+    assert [stored.key for stored in rdb_file.read_file(tmp_path / "out.rdb", lambda _: None, [])] == [b"a"]
     assert "It has no functions: NOPERM" in capsys.readouterr().err
 
 

@@ -12,7 +12,7 @@ from balsadb.kv.bookkeeping import (
     decode_bookkeeping,
     encode_bookkeeping,
 )
-from balsadb.kv.command_record import NOT_KEPT, Note
+from balsadb.kv.command_record import NOT_KEPT, CommandRecord
 from balsadb.kv.records import decode_record, encode_record
 from balsadb.kv.reply import OK, Mapping, NullArray, Refusal
 from balsadb.kv.sessions import Session, decode_session
@@ -83,7 +83,7 @@ def _some_session() -> Session:
         Mapping([(b"a", [1])]),
     )
     for number, reply in zip((*range(1, 9), 99), replies, strict=True):
-        note = session.done[number] = Note(b"c" * 8)
+        note = session.done[number] = CommandRecord(b"c" * 8)
         note.reply = reply
     return session
 

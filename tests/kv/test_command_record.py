@@ -10,8 +10,8 @@ from balsadb.kv.command_record import (
     ENTRIES_MAX,
     ENTRY_NOTES_MAX,
     HELD_REPLY_BYTES_MAX,
+    CommandRecord,
     Newest,
-    Note,
     checksum_of,
 )
 
@@ -24,7 +24,7 @@ def entry(*commands: list[bytes]) -> bytes:
     return encode_batch(1, 1, 1, [[*ONCE, *command] for command in commands])
 
 
-def run(newest: Newest, position: int = 0) -> Note:
+def run(newest: Newest, position: int = 0) -> CommandRecord:
     """Let a command of the newest entry run."""
     note = newest.note(position)
     newest.ran(note)

@@ -7,6 +7,7 @@ import redis
 
 from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
+from real_redis import real_redis
 
 pytestmark = pytest.mark.slow
 
@@ -144,3 +145,24 @@ def test_it_answers_as_redis_py_does(form):
         with Redis(host, int(port), db=1, **form) as client:
             ours = {name: outcome(call, client) for name, call in CALLS.items()}
     assert ours == theirs
+
+
+@pytest.mark.parametrize("form", FORMS, ids=["RESP2", "RESP3"])
+def test_redis_py_gets_of_the_types_what_it_gets_from_a_redis(form, tmp_path):
+    names = (
+        "a hash",
+        "a list",
+        "a set",
+        "scores",
+        "a stream",
+        "bits",
+        "a dump",
+        "a wrong type",
+        "a transaction",
+    )
+    with LocalCluster(1) as cluster, real_redis(tmp_path) as theirs:
+        found = []
+        for port in int(cluster.servers[0].split(":")[1]), theirs:
+            with redis.Redis("127.0.0.1", port, db=1, **form) as client:
+                found.append({name: outcome(CALLS[name], client) for name in names})
+    assert found[0] == found[1]

@@ -11,7 +11,7 @@ __all__ = ["certificates"]
 
 
 @pytest.fixture(autouse=True)
-def a_journal_with_room(monkeypatch):
+def an_event_log_with_room(monkeypatch):
     """Let no test have its lines left out because the ones before had many of the kind."""
     monkeypatch.setattr(event_log.event_log, "_kinds", {})
 

@@ -17,7 +17,7 @@ from balsadb.server.observability.event_log import BURST, FORMATS, JSON, LINE_BY
 
 
 class Kept:
-    """A journal whose lines are kept, with clocks of its own."""
+    """An event log whose lines are kept, with clocks of its own."""
 
     def __init__(self, format: str = TEXT, node: int = 1) -> None:
         self.lines: list[str] = []

@@ -60,12 +60,12 @@ def play(test):
     """Run a test with `Logins` in an event loop."""
 
     async def run():
-        desk = Logins(Accounts())
+        gate = Logins(Accounts())
         try:
             async with asyncio.timeout(20):
-                await test(desk)
+                await test(gate)
         finally:
-            desk.close()
+            gate.close()
 
     asyncio.run(run())
 
@@ -76,27 +76,27 @@ async def until(condition):
         await asyncio.sleep(0.001)
 
 
-async def answer(desk, user=b"default", password=b"secret", address="1.2.3.4"):
-    found = await desk.check(address, user, password)
+async def answer(gate, user=b"default", password=b"secret", address="1.2.3.4"):
+    found = await gate.check(address, user, password)
     return found.text if isinstance(found, Refusal) else None
 
 
 def test_only_the_right_pair_is_let_in(threads):
-    async def test(desk):
-        assert await answer(desk) is None
-        assert await answer(desk, b"alice", b"wonder") is None
-        assert await answer(desk, b"alice", b"secret") == WRONG
-        assert await answer(desk, b"default", b"wonder") == WRONG
-        assert await answer(desk, b"bob", b"secret") == WRONG
-        assert await answer(desk, b"default", b"") == WRONG
+    async def test(gate):
+        assert await answer(gate) is None
+        assert await answer(gate, b"alice", b"wonder") is None
+        assert await answer(gate, b"alice", b"secret") == WRONG
+        assert await answer(gate, b"default", b"wonder") == WRONG
+        assert await answer(gate, b"bob", b"secret") == WRONG
+        assert await answer(gate, b"default", b"") == WRONG
 
     play(test)
 
 
 def test_the_loop_goes_on_while_a_password_is_checked(threads):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
-        waiting = asyncio.ensure_future(answer(desk))
+        waiting = asyncio.ensure_future(answer(gate))
         for _ in range(100):
             await asyncio.sleep(0)
         assert not waiting.done()
@@ -107,42 +107,42 @@ def test_the_loop_goes_on_while_a_password_is_checked(threads):
 
 
 def test_a_right_pair_is_checked_once_and_a_wrong_one_each_time(threads):
-    async def test(desk):
+    async def test(gate):
         for _ in range(5):
-            assert await answer(desk) is None
+            assert await answer(gate) is None
         assert threads.checked == [b"secret"]
         for _ in range(3):
-            assert await answer(desk, password=b"guess") == WRONG
+            assert await answer(gate, password=b"guess") == WRONG
         assert threads.checked == [b"secret", b"guess", b"guess", b"guess"]
 
     play(test)
 
 
 def test_user_and_password_can_not_be_shifted_into_each_other(threads):
-    async def test(desk):
-        desk.accounts.kept[b"a"] = (hash_password(b"b:c"),)
-        assert await answer(desk, b"a", b"b:c") is None
-        assert await answer(desk, b"a:b", b"c") == WRONG
+    async def test(gate):
+        gate.accounts.kept[b"a"] = (hash_password(b"b:c"),)
+        assert await answer(gate, b"a", b"b:c") is None
+        assert await answer(gate, b"a:b", b"c") == WRONG
 
     play(test)
 
 
 def test_a_password_that_was_changed_is_not_known_any_more(threads):
-    async def test(desk):
-        assert await answer(desk) is None
-        desk.accounts.kept[b"default"] = (hash_password(b"new"),)
-        assert await answer(desk) == WRONG
-        assert await answer(desk, password=b"new") is None
+    async def test(gate):
+        assert await answer(gate) is None
+        gate.accounts.kept[b"default"] = (hash_password(b"new"),)
+        assert await answer(gate) == WRONG
+        assert await answer(gate, password=b"new") is None
 
     play(test)
 
 
 def test_a_password_that_is_changed_while_it_is_checked_lets_nobody_in(threads):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
-        waiting = asyncio.ensure_future(answer(desk))
+        waiting = asyncio.ensure_future(answer(gate))
         await until(lambda: threads.checked)
-        desk.accounts.kept[b"default"] = ()
+        gate.accounts.kept[b"default"] = ()
         threads.go.set()
         assert await waiting == WRONG
 
@@ -150,9 +150,9 @@ def test_a_password_that_is_changed_while_it_is_checked_lets_nobody_in(threads):
 
 
 def test_a_crowd_with_the_same_password_costs_one_check(threads):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
-        crowd = [asyncio.ensure_future(answer(desk)) for _ in range(500)]
+        crowd = [asyncio.ensure_future(answer(gate)) for _ in range(500)]
         await asyncio.sleep(0)  # now all have asked
         threads.go.set()
         assert set(await asyncio.gather(*crowd)) == {None}
@@ -162,20 +162,20 @@ def test_a_crowd_with_the_same_password_costs_one_check(threads):
 
 
 def test_few_passwords_wait_and_more_are_told_to_come_again(threads):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
         room = logins.CHECKS_MAX + logins.WAITING_MAX
         crowd = [
-            asyncio.ensure_future(answer(desk, password=b"%d" % n, address=f"10.0.{n}.1"))
+            asyncio.ensure_future(answer(gate, password=b"%d" % n, address=f"10.0.{n}.1"))
             for n in range(room)
         ]
         await asyncio.sleep(0.01)
         assert len(threads.checked) == logins.CHECKS_MAX
-        late = await answer(desk, password=b"late", address="10.1.0.1")
+        late = await answer(gate, password=b"late", address="10.1.0.1")
         assert late == b"TRYAGAIN too many passwords are being checked; nothing was done"
         threads.go.set()
         assert set(await asyncio.gather(*crowd)) == {WRONG}
-        assert await answer(desk, address="10.1.0.1") is None
+        assert await answer(gate, address="10.1.0.1") is None
 
     play(test)
 
@@ -190,15 +190,15 @@ def test_few_passwords_wait_and_more_are_told_to_come_again(threads):
     ],
 )
 def test_one_address_takes_few_of_the_places(threads, address, neighbour, stranger):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
         crowd = [
-            asyncio.ensure_future(answer(desk, password=b"%d" % n, address=address))
+            asyncio.ensure_future(answer(gate, password=b"%d" % n, address=address))
             for n in range(logins.WAITING_PER_ADDRESS_MAX)
         ]
         await asyncio.sleep(0)
-        assert (await answer(desk, password=b"one more", address=neighbour)).startswith(b"TRYAGAIN")
-        other = asyncio.ensure_future(answer(desk, address=stranger))
+        assert (await answer(gate, password=b"one more", address=neighbour)).startswith(b"TRYAGAIN")
+        other = asyncio.ensure_future(answer(gate, address=stranger))
         threads.go.set()
         assert await other is None
         await asyncio.gather(*crowd)
@@ -207,18 +207,18 @@ def test_one_address_takes_few_of_the_places(threads, address, neighbour, strang
 
 
 def test_an_address_that_guesses_has_to_pause_and_everybody_known_gets_in(threads, monkeypatch):
-    async def test(desk):
-        assert await answer(desk) is None
+    async def test(gate):
+        assert await answer(gate) is None
         for number in range(logins.FAILURES_PER_ADDRESS_MAX):
-            assert await answer(desk, password=b"%d" % number) == WRONG
+            assert await answer(gate, password=b"%d" % number) == WRONG
         refused = b"TRYAGAIN too many wrong passwords came from this address; nothing was done"
-        assert await answer(desk, password=b"more") == refused
-        assert await answer(desk, b"alice", b"wonder") == refused  # good, but not known yet
+        assert await answer(gate, password=b"more") == refused
+        assert await answer(gate, b"alice", b"wonder") == refused  # good, but not known yet
         assert b"more" not in threads.checked
-        assert await answer(desk) is None
-        assert await answer(desk, b"alice", b"wonder", address="4.3.2.1") is None
-        monkeypatch.setattr(desk, "_failures", {"1.2.3.4": (99, desk._loop.time())})  # time goes by
-        assert await answer(desk, password=b"more") == WRONG
+        assert await answer(gate) is None
+        assert await answer(gate, b"alice", b"wonder", address="4.3.2.1") is None
+        monkeypatch.setattr(gate, "_failures", {"1.2.3.4": (99, gate._loop.time())})  # time goes by
+        assert await answer(gate, password=b"more") == WRONG
 
     play(test)
 
@@ -226,10 +226,10 @@ def test_an_address_that_guesses_has_to_pause_and_everybody_known_gets_in(thread
 def test_failures_of_few_addresses_are_remembered(threads, monkeypatch):
     monkeypatch.setattr(logins, "ADDRESSES_MAX", 3)
 
-    async def test(desk):
+    async def test(gate):
         for number in range(6):
-            assert await answer(desk, password=b"guess", address=f"1.1.1.{number}") == WRONG
-        assert list(desk._failures) == ["1.1.1.3", "1.1.1.4", "1.1.1.5"]
+            assert await answer(gate, password=b"guess", address=f"1.1.1.{number}") == WRONG
+        assert list(gate._failures) == ["1.1.1.3", "1.1.1.4", "1.1.1.5"]
 
     play(test)
 
@@ -237,12 +237,12 @@ def test_failures_of_few_addresses_are_remembered(threads, monkeypatch):
 def test_few_right_pairs_are_remembered(threads, monkeypatch):
     monkeypatch.setattr(logins, "KNOWN_MAX", 1)
 
-    async def test(desk):
+    async def test(gate):
         for _ in range(2):
-            assert await answer(desk) is None
-            assert await answer(desk, b"alice", b"wonder") is None
+            assert await answer(gate) is None
+            assert await answer(gate, b"alice", b"wonder") is None
         assert len(threads.checked) == 4
-        assert len(desk._known) == 1
+        assert len(gate._known) == 1
 
     play(test)
 
@@ -250,25 +250,25 @@ def test_few_right_pairs_are_remembered(threads, monkeypatch):
 def test_a_wrong_password_is_answered_late(threads, monkeypatch):
     monkeypatch.setattr(logins, "FAILURE_SECONDS", 0.2)
 
-    async def test(desk):
+    async def test(gate):
         loop = asyncio.get_running_loop()
         began = loop.time()
-        assert await answer(desk, password=b"guess") == WRONG
+        assert await answer(gate, password=b"guess") == WRONG
         assert loop.time() - began >= 0.19
 
     play(test)
 
 
 def test_nobody_is_checked_who_has_gone(threads):
-    async def test(desk):
+    async def test(gate):
         threads.go.clear()
-        busy = [asyncio.ensure_future(answer(desk, password=b"%d" % n)) for n in range(logins.CHECKS_MAX)]
+        busy = [asyncio.ensure_future(answer(gate, password=b"%d" % n)) for n in range(logins.CHECKS_MAX)]
         await until(lambda: len(threads.checked) == logins.CHECKS_MAX)
         told = []
-        desk.log_in("9.9.9.9", b"default", b"gone", told.append).cancel()
+        gate.log_in("9.9.9.9", b"default", b"gone", told.append).cancel()
         threads.go.set()
         await asyncio.gather(*busy)
-        assert await answer(desk) is None
+        assert await answer(gate) is None
         assert b"gone" not in threads.checked
         assert told == []
 
@@ -281,19 +281,19 @@ def test_a_check_that_breaks_off_is_no_answer_about_the_password(threads, monkey
 
     monkeypatch.setattr(logins, "matching", broken)
 
-    async def test(desk):
-        assert (await answer(desk)).startswith(b"TRYAGAIN the password could not be checked")
-        assert desk._failures == {}
+    async def test(gate):
+        assert (await answer(gate)).startswith(b"TRYAGAIN the password could not be checked")
+        assert gate._failures == {}
 
     play(test)
     assert capsys.readouterr().err.endswith(" event=login-unchecked message=MemoryError\n")
 
 
 def test_the_operator_is_told_of_wrong_passwords_and_never_of_names_or_passwords(threads, capsys):
-    async def test(desk):
+    async def test(gate):
         for _ in range(3):
-            await answer(desk, b"hunter1", b"hunter2")
-        desk._say()
+            await answer(gate, b"hunter1", b"hunter2")
+        gate._say()
 
     play(test)
     err = capsys.readouterr().err
@@ -303,13 +303,13 @@ def test_the_operator_is_told_of_wrong_passwords_and_never_of_names_or_passwords
 
 
 def test_users_are_not_changed_while_a_member_would_not_understand_it(threads):
-    async def test(desk):
+    async def test(gate):
         told = []
-        desk.accounts.salt, desk.accounts.older_member = b"salt", 2
-        desk.change_user([b"ACL", b"SETUSER", b"alice", b">secret"], told.append)
+        gate.accounts.salt, gate.accounts.older_member = b"salt", 2
+        gate.change_user([b"ACL", b"SETUSER", b"alice", b">secret"], told.append)
         assert told[0].text.startswith(b"TRYAGAIN node 2 runs an older BalsaDB, which knows no users")
-        desk.accounts.older_member = None
-        desk.change_user([b"ACL", b"SETUSER", b"alice", b"on"], told.append)
+        gate.accounts.older_member = None
+        gate.change_user([b"ACL", b"SETUSER", b"alice", b"on"], told.append)
         assert told[1] == [b"ACL.SETUSER", b"salt", b"alice", b"on"]
 
     play(test)
@@ -318,20 +318,20 @@ def test_users_are_not_changed_while_a_member_would_not_understand_it(threads):
 def test_a_user_is_looked_up_only_when_the_node_knows_what_the_cluster_knows(threads):
     """Else a password that was changed at another node would be right, or wrong, for a moment longer."""
 
-    async def test(desk):
+    async def test(gate):
         asked, told = [], []
-        desk.confirm = asked.append
-        desk.log_in("1.2.3.4", b"alice", b"changed", told.append)
+        gate.confirm = asked.append
+        gate.log_in("1.2.3.4", b"alice", b"changed", told.append)
         assert not threads.checked
-        desk.accounts.kept[b"alice"] = (hash_password(b"changed"),)
+        gate.accounts.kept[b"alice"] = (hash_password(b"changed"),)
         asked.pop()(None)
         while not told:  # noqa: ASYNC110
             await asyncio.sleep(0)
         assert told == [None]
         no_leader = Refusal(b"CLUSTERDOWN no leader")
-        desk.log_in("1.2.3.4", b"alice", b"changed", told.append)
+        gate.log_in("1.2.3.4", b"alice", b"changed", told.append)
         asked.pop()(no_leader)
         assert told[1:] == [no_leader]
-        assert await answer(desk) is None, "the operator needs no leader"
+        assert await answer(gate) is None, "the operator needs no leader"
 
     play(test)

@@ -18,7 +18,7 @@ class Owner:
         self.state = state
 
 
-class CallQueue:
+class FakeNode:
     """Clients of a node, and what each was sent."""
 
     def __init__(self) -> None:
@@ -59,8 +59,8 @@ class CallQueue:
 
 
 @pytest.fixture
-def desk() -> CallQueue:
-    return CallQueue()
+def node() -> FakeNode:
+    return FakeNode()
 
 
 def told(*keys: bytes) -> bytes:
@@ -69,85 +69,85 @@ def told(*keys: bytes) -> bytes:
     return b">2\r\n$10\r\ninvalidate\r\n*%d\r\n%b" % (len(keys), listed)
 
 
-def test_a_client_hears_once_of_what_it_has_read(desk):
-    client = desk.client()
-    desk.read(client, b"MGET a b")
-    desk.change(b"a", b"c")
-    desk.change(b"a", index=7)
-    assert desk.sent[client.id] == [told(b"a")]
+def test_a_client_hears_once_of_what_it_has_read(node):
+    client = node.client()
+    node.read(client, b"MGET a b")
+    node.change(b"a", b"c")
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [told(b"a")]
 
 
-def test_a_change_that_is_in_the_answer_is_not_told_and_the_next_one_is(desk):
-    client = desk.client()
-    desk.read(client, b"GET a", index=6)
-    desk.change(b"a", index=6)
-    assert desk.sent[client.id] == []
-    desk.change(b"a", index=7)
-    assert desk.sent[client.id] == [told(b"a")]
+def test_a_change_that_is_in_the_answer_is_not_told_and_the_next_one_is(node):
+    client = node.client()
+    node.read(client, b"GET a", index=6)
+    node.change(b"a", index=6)
+    assert node.sent[client.id] == []
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [told(b"a")]
 
 
-def test_a_client_need_not_hear_of_its_own_changes(desk):
-    client, other = desk.client(no_loop=True), desk.client(no_loop=True)
+def test_a_client_need_not_hear_of_its_own_changes(node):
+    client, other = node.client(no_loop=True), node.client(no_loop=True)
     for reader in (client, other):
-        desk.read(reader, b"GET a")
-    desk.change(b"a", writer=client)
-    assert (desk.sent[client.id], desk.sent[other.id]) == ([], [told(b"a")])
+        node.read(reader, b"GET a")
+    node.change(b"a", writer=client)
+    assert (node.sent[client.id], node.sent[other.id]) == ([], [told(b"a")])
 
 
-def test_prefixes_are_told_together_without_keys_that_the_client_may_not_see(desk):
-    client = desk.client(mode=Mode.BCAST, prefixes=(b"a:", b"b:"))
-    desk.secret = {b"a:secret"}
-    desk.change(b"a:1", b"a:secret", b"c:1", b"a:2", b"b:1")
-    assert desk.sent[client.id] == [told(b"a:1", b"a:2"), told(b"b:1")]
+def test_prefixes_are_told_together_without_keys_that_the_client_may_not_see(node):
+    client = node.client(mode=Mode.BCAST, prefixes=(b"a:", b"b:"))
+    node.secret = {b"a:secret"}
+    node.change(b"a:1", b"a:secret", b"c:1", b"a:2", b"b:1")
+    assert node.sent[client.id] == [told(b"a:1", b"a:2"), told(b"b:1")]
 
 
-def test_when_all_keys_go_every_client_hears_it(desk):
-    client = desk.client()
-    desk.read(client, b"GET a")
-    desk.change(None)
-    desk.change(b"a", index=7)
-    assert desk.sent[client.id] == [b">2\r\n$10\r\ninvalidate\r\n_\r\n"]
+def test_when_all_keys_go_every_client_hears_it(node):
+    client = node.client()
+    node.read(client, b"GET a")
+    node.change(None)
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [b">2\r\n$10\r\ninvalidate\r\n_\r\n"]
 
 
-def test_the_oldest_keys_are_forgotten_and_their_readers_hear_it(desk):
-    client = desk.client()
-    desk.tracking.limit(2)
+def test_the_oldest_keys_are_forgotten_and_their_readers_hear_it(node):
+    client = node.client()
+    node.tracking.limit(2)
     for key in (b"a", b"b", b"c"):
-        desk.read(client, b"GET " + key)
-    assert (desk.sent[client.id], desk.tracking.keys) == ([told(b"a")], 2)
-    desk.tracking.limit(1)
-    assert desk.sent[client.id][1:] == [told(b"b")]
+        node.read(client, b"GET " + key)
+    assert (node.sent[client.id], node.tracking.keys) == ([told(b"a")], 2)
+    node.tracking.limit(1)
+    assert node.sent[client.id][1:] == [told(b"b")]
 
 
-def test_the_bytes_of_the_keys_have_a_bound(desk, monkeypatch):
+def test_the_bytes_of_the_keys_have_a_bound(node, monkeypatch):
     monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", 10)
-    client = desk.client()
-    desk.read(client, b"GET aaaaaa")
-    desk.read(client, b"GET bbbbbb")
-    assert desk.sent[client.id] == [told(b"aaaaaa")]
+    client = node.client()
+    node.read(client, b"GET aaaaaa")
+    node.read(client, b"GET bbbbbb")
+    assert node.sent[client.id] == [told(b"aaaaaa")]
 
 
-def test_another_client_can_be_told_instead_by_a_message_in_resp2(desk):
-    listener = desk.client(resp3=False)
+def test_another_client_can_be_told_instead_by_a_message_in_resp2(node):
+    listener = node.client(resp3=False)
     listener.subscribed = {0: {b"__redis__:invalidate": None}}
-    client = desk.client(redirect=listener.id)
-    desk.read(client, b"GET a")
-    desk.change(b"a")
+    client = node.client(redirect=listener.id)
+    node.read(client, b"GET a")
+    node.change(b"a")
     message = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\na\r\n"
-    assert (desk.sent[listener.id], desk.sent[client.id]) == ([message], [])
-    desk.read(client, b"GET a", index=6)
-    del desk.clients[listener.id]
-    desk.change(b"a", index=7)
-    assert desk.sent[client.id] == [b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n" % listener.id]
+    assert (node.sent[listener.id], node.sent[client.id]) == ([message], [])
+    node.read(client, b"GET a", index=6)
+    del node.clients[listener.id]
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n" % listener.id]
     assert client.tracking.broken
 
 
-def test_changes_are_only_noted_while_a_client_wants_them(desk):
-    one, other = desk.client(), desk.client()
-    desk.read(one, b"GET a")
-    desk.tracking.end(one)
-    assert desk.wanted
-    desk.change(b"a")
-    assert desk.sent[one.id] == []
-    desk.tracking.end(other)
-    assert (desk.wanted, desk.tracking.keys, desk.tracking.clients) == (False, 0, 0)
+def test_changes_are_only_noted_while_a_client_wants_them(node):
+    one, other = node.client(), node.client()
+    node.read(one, b"GET a")
+    node.tracking.end(one)
+    assert node.wanted
+    node.change(b"a")
+    assert node.sent[one.id] == []
+    node.tracking.end(other)
+    assert (node.wanted, node.tracking.keys, node.tracking.clients) == (False, 0, 0)

@@ -47,5 +47,6 @@ def test_a_set_comes_through_every_file_that_the_page_names(tmp_path):
 
     asyncio.run(scenario())
     files = named()
+    print(f"{len(called)} files have code that runs")
     assert 10 < len(files) <= 20
     assert set(files) - called <= {PEERS}

@@ -35,7 +35,7 @@ PLAN = FaultPlan(
     coups=30.0,
     state_losses=10.0,
     election_ticks=20,
-    small_cuts=True,
+    small_checkpoints=True,
 )
 WAYS = ("kill", "power loss")
 SHARES = {"before": 0.0, "in the middle": 0.5}

@@ -3,7 +3,7 @@
 A command is known again by a checksum of its words. That takes as long as to run it, on every node, and is
 nearly never needed before the client acknowledges the answer. So the notes of the newest entries only say
 where the command stands in its payload, and the checksum is made when it is needed. They hold none of its
-words either: to let go of those a little later, when they are in no cache any more, took just as long.
+words either: to let go of those a little later, when they are in no cache any more, takes just as long.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Source:
 
 
 @mypyc_attr(acyclic=True)  # there may be a million, and Python would look for garbage among them
-class Note:
+class CommandRecord:
     """One command that runs once. After it ran, only `wanted` changes, and the source becomes a checksum."""
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
@@ -108,13 +108,13 @@ class Newest:
     """The notes of the newest entries, which may look their commands up there."""
 
     def __init__(self) -> None:
-        self._entries: deque[tuple[int, list[Note]]] = deque()
+        self._entries: deque[tuple[int, list[CommandRecord]]] = deque()
         """The size of each payload, and the notes that need it."""
         self._bytes = 0
         self._count = 0
         """Notes in `_entries`."""
         self._source = Source(b"")
-        self._notes: list[Note] = []
+        self._notes: list[CommandRecord] = []
 
     def enter(self, payload: bytes) -> None:
         """Begin with an entry."""
@@ -137,11 +137,11 @@ class Newest:
             if note.wanted:  # or only a checkpoint may have it still, and knows the entry as long
                 note.let_go()
 
-    def note(self, position: i64) -> Note:
+    def note(self, position: i64) -> CommandRecord:
         """Return a note for the command at this position of the entry."""
-        return Note(b"", self._source, position)
+        return CommandRecord(b"", self._source, position)
 
-    def ran(self, note: Note) -> None:
+    def ran(self, note: CommandRecord) -> None:
         """Take a note whose `reply` and `size` are known."""
         if note.size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX:
             note.let_go()

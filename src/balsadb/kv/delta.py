@@ -65,7 +65,7 @@ PARTS_MIN: Final = 64
 """There are always at least this many, since keys that are not on disk yet stay in memory however small that
 is."""
 PARTS_MAX: Final = 4_096
-"""FLUSHALL makes all parts anew, and so many within a millisecond. With more than 3 GiB they get larger."""
+"""FLUSHALL replaces every part. In a memory of more than 3 GiB a part holds more than `PART_KEYS`."""
 CHANGE_BYTES: Final = 64
 """What a change within a page counts for that the next checkpoint writes anyway."""
 DISCARDED_FACTOR: Final = 4
@@ -98,6 +98,8 @@ class DeltaStore(Records):
         parts = max(PARTS_MIN, min(PARTS_MAX, parts))
         self._parts = [_new_part() for _ in range(parts)]
         """Records in memory, by some bits of their keys' hashes. None stands for a key that is not there."""
+        self._spare_parts = [_new_part() for _ in range(parts)]
+        """Empty ones for the next FLUSHALL, which would take milliseconds to make them."""
         self._epoch: i64 = 1
         """Number of the next checkpoint. A cell of it is among the changes, and may be overwritten."""
         self._mask = parts - 1
@@ -305,7 +307,7 @@ class DeltaStore(Records):
             for place, part in enumerate(self._parts):
                 if part:
                     discarded.add(part)
-                    self._parts[place] = _new_part()
+                    self._parts[place] = self._spare_parts.pop() if self._spare_parts else _new_part()
             self._resident_keys = 0
 
     @property
@@ -518,6 +520,8 @@ class DeltaStore(Records):
 
         A slice at a time: to forget all of a large checkpoint takes several milliseconds.
         """
+        if len(self._spare_parts) < len(self._parts):
+            self._spare_parts += [_new_part() for _ in range(PARTS_MIN)]
         left = self.discarded.give_back(SLICE_KEYS)
         if self._clears:
             return bool(self.discarded.groups)

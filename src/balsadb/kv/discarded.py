@@ -9,7 +9,7 @@ from balsadb.kv.cell import Cell
 from balsadb.kv.pages import Page
 
 PAGE_WORK: Final = 4
-"""To give the memory of a collection's page back takes as long as that of so many strings."""
+"""To give the memory of a collection's page back takes as long as that of this many strings."""
 _SAMPLED: Final = 1_024
 WHOLE_KEYS: Final = 8_192
 """A group of no more strings than this is given back as a whole, which takes less time."""

@@ -13,7 +13,7 @@ from balsadb.kv.account import AccountView
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.batch_content import Asker, SelectedAsker
 from balsadb.kv.command import Command, Handler, Kind
-from balsadb.kv.command_record import ONCE_WORDS, Note, checksum_of
+from balsadb.kv.command_record import ONCE_WORDS, CommandRecord, checksum_of
 from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.numbers import integer
@@ -334,7 +334,7 @@ def _run_transaction_once(
         return OVER_BUDGET
     space.position = position
     words = commands[position + 1 : position + 1 + count]
-    attempt = Attempt(Note(checksum_of(words)))
+    attempt = Attempt(CommandRecord(checksum_of(words)))
     reply = attempt.begin(space, commands[position])
     if not attempt.admitted:
         return reply

@@ -4,7 +4,7 @@
 
     1:RW access          the first word behind the name
     1..-1:RO access      all words from there to the end; 1..-1/2 every second one
-    2#:RO access         word 2 is a number, and so many keys follow it
+    2#:RO access         word 2 is a number, and that many keys follow it
     STORE@6:OW update    the word behind STORE, which is looked for from word 6 on
     STREAMS@1/2:RO       half of the words behind STREAMS
     ?:RO access          anywhere: what the keys are follows from data

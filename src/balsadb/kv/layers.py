@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.kv.cell import Cell
 
 INSERTED_KEYS_MAX: Final = 64
-"""So many new keys are inserted one by one; to sort them in compares all old ones, too."""
+"""This many new keys are inserted one by one; to sort them in compares all old ones, too."""
 
 
 class Layer:
@@ -38,7 +38,7 @@ class Layer:
     ) -> None:
         """Change keys with their deadlines as this layer does, from `start` to before `end`.
 
-        It stops behind `count` keys that are still there: a slice of so many ends there at the latest.
+        It stops behind `count` keys that are still there: a slice of this many ends there at the latest.
         """
         keys = self.keys()
         for at in range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)):

@@ -343,7 +343,7 @@ class StateMachine:
         """
         return self.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
 
-    def places(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
+    def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
         """Return from where on how many keys reads look at one after the other, if not all are in memory."""
         if self.store.complete:
             return []

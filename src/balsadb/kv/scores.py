@@ -20,7 +20,7 @@ _SIGN: Final = 0x80
 """Set in the first byte of a negative number, and in that of a key whose score is not."""
 _OTHER_SIGN: Final[tuple[bytes, ...]] = tuple([bytes([byte ^ _SIGN]) for byte in range(256)])
 _INVERTED: Final = bytes(range(255, -1, -1))
-"""For `bytes.translate`. A number of so many bits would be slow where this is compiled."""
+"""For `bytes.translate`. A number of this many bits would be slow where this is compiled."""
 
 _NUMBER: Final = re.compile(rb"[+-]?(\d++\.?\d*+|\.\d++)([eE][+-]?\d++)?|[+-]?(inf|infinity)", re.IGNORECASE)
 _HEX: Final = re.compile(rb"[+-]?0x([0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(p[+-]?\d++)?", re.IGNORECASE)

@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.command_record import NOT_KEPT, Newest, Note, NotKept
+from balsadb.kv.command_record import NOT_KEPT, CommandRecord, Newest, NotKept
 from balsadb.kv.limits import (
     REPLIES_BYTES_MAX,
     SESSION_BYTES_MAX,
@@ -87,7 +87,7 @@ class Session:
         """Where in the log that was. No two sessions share it, so it orders them."""
         self.floor = 1
         """Smaller sequence numbers are forgotten and refused."""
-        self.done: dict[int, Note] = {}
+        self.done: dict[int, CommandRecord] = {}
         """What ran, by sequence number."""
         self.bytes = 0
         """What all of `done` counts for."""
@@ -294,7 +294,7 @@ class Sessions:
         )
 
     def attempt(
-        self, id: bytes, sequence: int, ack: int, note: Note, revision: _Revision
+        self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision
     ) -> tuple[Session | None, Reply]:
         """Return the session in which a command is to run now, or None and what to answer (rule S2).
 
@@ -325,7 +325,7 @@ class Sessions:
             return None, USER_SESSIONS_TOO_LARGE
         return session, None
 
-    def keep(self, session: Session, sequence: int, note: Note, reply: Reply) -> int:
+    def keep(self, session: Session, sequence: int, note: CommandRecord, reply: Reply) -> int:
         """Note that a command ran, with its reply as far as there is room for it; return the bytes."""
         size = _OK_BYTES if reply is OK else reply_bytes(reply)
         note.reply = reply
@@ -457,7 +457,7 @@ def decode_session(id: bytes, data: bytes) -> Session:
         session.heard_ms, session.heard = stored.heard_ms, (stored.heard_index, stored.heard_position)
         session.floor = stored.floor
         for sequence, checksum, *kept in stored.done:
-            note = session.done[sequence] = Note(checksum)
+            note = session.done[sequence] = CommandRecord(checksum)
             note.reply = decode_reply(kept[0]) if kept else NOT_KEPT
             note.size = SEQUENCE_BYTES + (0 if isinstance(note.reply, NotKept) else reply_bytes(note.reply))
             session.bytes += note.size

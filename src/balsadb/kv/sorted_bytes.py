@@ -69,7 +69,7 @@ class SortedBytes:
         return found[:limit]
 
     def cut(self, keep: int) -> bytes:
-        """Keep so many items, fewer than there are; return the smallest of the others."""
+        """Keep this many items, fewer than there are; return the smallest of the others."""
         items = [item for chunk in self._chunks for item in chunk]
         step = CHUNK_MAX // 2
         self._chunks = [items[start : min(start + step, keep)] for start in range(0, keep, step)]

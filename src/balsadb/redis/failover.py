@@ -63,7 +63,7 @@ READS_OF_KEYS: Final = READS.difference(
 READ_WHOLE: Final = frozenset(b"EXISTS MGET SDIFF SINTER SUNION".split())
 """Reads that have keys only."""
 WATCHED_MAX: Final = 100
-"""So many are read again when the connection was lost between WATCH and EXEC."""
+"""This many are read again when the connection was lost between WATCH and EXEC."""
 ENDS_OF_MULTI: Final = frozenset(b"EXEC DISCARD RESET".split())
 ABOUT_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
 """Forms of CLIENT that must not be repeated. The others are about the connection, to whatever server."""
@@ -73,7 +73,7 @@ KEEPALIVE: Final = {
     for name, value in (("TCP_KEEPIDLE", 3), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 3))
     if hasattr(socket, name)
 }
-"""Who only listens learns within seconds that a server's machine is gone."""
+"""A client that only listens learns within seconds that a server's machine is gone."""
 
 members_of: dict[tuple[Address, ...], list[Address]] = {}
 """The members of a cluster when last heard, the leader first, by the addresses that were given."""

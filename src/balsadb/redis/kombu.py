@@ -30,7 +30,7 @@ from balsadb.redis.connection import Connection, SSLConnection
 from balsadb.redis.settings import read_url
 
 UNREAD_MAX: Final = 1_000
-"""So many answers may wait to be read; then a note waits for those before it."""
+"""This many answers may wait to be read; then a note waits for those before it."""
 TAKEN_MAX: Final = 16
 """Messages that are taken at a time where a worker may have any number."""
 QUICK_SECONDS: Final = 0.01

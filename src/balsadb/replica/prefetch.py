@@ -143,7 +143,7 @@ class Prefetcher:
         count = 0
         for count, request in enumerate(due, 1):  # noqa: B007
             keys += self._machine.cold_keys_of(request.commands)
-            slices += self._machine.places(request.commands)
+            slices += self._machine.cold_slices(request.commands)
             if len(keys) > self._options.prefetch_keys_max or slices:
                 break
         self._rounds += 1

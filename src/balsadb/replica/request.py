@@ -130,7 +130,7 @@ class ConnectionOrder:
         self.flying = 0
         """Requests dispatched and not answered."""
         self.backlog: deque[Request] = deque()
-        """Requests that wait for a change of kind; bounded by the listener, which stops reading."""
+        """Requests that wait for a change of kind; bounded by the connection, which stops reading."""
         self.held_bytes = 0
         """Bytes of all requests of this connection that have no answer yet."""
         self.answered = 0

@@ -301,7 +301,10 @@ class Server:
     def _make_log_disk(
         self, wal: Log, loop: asyncio.AbstractEventLoop, done: Callable[[WalWrite], None]
     ) -> SimulatedLogDisk:
-        self._log_disk = SimulatedLogDisk(wal, self._loop, self._sync_us, partial(self._synced, done))
+        # Looked up at each write, since a scenario may replace it.
+        self._log_disk = SimulatedLogDisk(
+            wal, self._loop, lambda write: self.sync_us(write), partial(self._synced, done)
+        )
         return self._log_disk
 
     def _initial(self) -> Configuration:
@@ -331,7 +334,7 @@ class Server:
         if plan.log_bytes_max:
             self._tail_bytes = plan.log_bytes_max // 2
             return staggered(structs.replace(options, release_bytes=plan.log_bytes_max // 2), self.id)
-        if not plan.small_cuts:
+        if not plan.small_checkpoints:
             return options
         return structs.replace(
             options,
@@ -463,7 +466,7 @@ class Server:
         self._observation = check_step(self._observation, self.replica.node)
         self._world.turned(self)
 
-    def _sync_us(self, write: WalWrite) -> int:
+    def sync_us(self, write: WalWrite) -> int:
         """Return how long a write takes to become durable; the process may end meanwhile."""
         world, plan = self._world, self._world.plan
         slow = not world.healthy and self._rng.random() < plan.slow_sync

@@ -44,7 +44,7 @@ class Place(Protocol):
     """A directory or its like; all methods raise StorageError."""
 
     def check(self, least_bytes: int) -> None:
-        """Look whether there can be a backup of so many bytes."""
+        """Look whether there can be a backup of this many bytes."""
 
     def names(self) -> list[str]:
         """Return the names of all files."""

@@ -19,7 +19,7 @@ SCHEME: Final = "s3://"
 PART_BYTES_MIN: Final = 8 * 1024 * 1024
 """Every part but the last has the same length, since some servers insist on it, and 5 MiB at least."""
 PARTS_MAX: Final = 10_000
-"""So many parts an object may have."""
+"""This many parts an object may have."""
 CONNECT_SECONDS_MAX: Final = 10
 ANSWER_SECONDS_MAX: Final = 60
 

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from typing import Final
 
 TABLE: Final = ".sst"
-_MANIFEST: Final = "MANIFEST-"
 _OPTIONS: Final = "OPTIONS-"
 _WRAPPER: Final = "rocksdict-config.json"
 

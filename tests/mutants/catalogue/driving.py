@@ -4,7 +4,7 @@ from mutants.catalogue.mutant import BULK, mutant, scripted
 
 BEHIND = {"small_caches": True, "nodes": 3, "crashes": 60.0, "coups": 60.0}
 """Followers that need entries which are only on disk any more."""
-CHECKPOINTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
+CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
 
 DRIVING = (
     scripted(
@@ -164,7 +164,7 @@ DRIVING = (
             "result = future.result()",
             "result = 0 if future.exception() else future.result()",
         ),
-        focus={"small_cuts": True, "nodes": 3, "failing_disk": 0.01},
+        focus={"small_checkpoints": True, "nodes": 3, "failing_disk": 0.01},
     ),
     mutant(
         "keys that were set blindly are counted once more",

@@ -77,11 +77,11 @@ WRONG_CLOCKS = {"nodes": 3, "clock_jumps": 60.0, "coups": 120.0, "crashes": 0.0,
 """Clocks that jump by up to an hour, and leaders that follow each other meanwhile."""
 CHANGES = {"changes": 120.0}
 """Members that come and go all the time."""
-TYPES = {"types": True, "small_cuts": True, "crashes": 60.0, "nodes": 3}
+TYPES = {"types": True, "small_checkpoints": True, "crashes": 60.0, "nodes": 3}
 """Collections that go to the disk and back all the time."""
-FEEDS = {"feeds": True, "nodes": 3, "crashes": 20.0, "coups": 120.0, "small_cuts": True}
+FEEDS = {"feeds": True, "nodes": 3, "crashes": 20.0, "coups": 120.0, "small_checkpoints": True}
 """Clients that wait, listen and follow keys, on nodes that come and go."""
-BULK = {"bulk": True, "types": False, "nodes": 3, "small_cuts": True}
+BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Keys that come, expire and go by the thousand."""
 FOCUSES = {
     "coups": COUPS,

@@ -12,7 +12,7 @@ SESSIONS = (
             "checkpoint.sessions = self.sessions.freeze()",
             "self.sessions.freeze()",
         ),
-        focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
         "a start forgets the sessions",
@@ -23,21 +23,21 @@ SESSIONS = (
             "base.sessions(),",
             "(),",
         ),
-        focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
         "a session that a checkpoint holds changes under it",
         "C1",
         60,
         ("kv.sessions:Sessions._hear", "session = session.copy()", "pass"),
-        focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
         "a checkpoint does not know when the term began",
         "S6",
         40,
         ("kv.machine:StateMachine.freeze", "term_time_ms=self.sessions.term_ms,", ""),
-        focus={"small_cuts": True, "nodes": 3, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
         "sessions end by the local clock",

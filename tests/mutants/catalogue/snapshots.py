@@ -3,9 +3,9 @@ W5)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
-CHECKPOINTS = {"small_cuts": True, "nodes": 3, "crashes": 60.0}
+CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
 """Many checkpoints, and processes that begin with them."""
-ALL_DOWN = {"small_cuts": True, "all_down": 30.0, "nodes": 3}
+ALL_DOWN = {"small_checkpoints": True, "all_down": 30.0, "nodes": 3}
 """No node is left that remembers more than what is on disk."""
 
 SNAPSHOTS = (
@@ -63,7 +63,7 @@ SNAPSHOTS = (
         "C3",
         100,
         ("replica.checkpoints:Checkpoints.freeze", "or machine.applied_index > node.durable_index", ""),
-        focus={"small_cuts": True, "power_losses": 60.0, "slow_sync": 0.1},
+        focus={"small_checkpoints": True, "power_losses": 60.0, "slow_sync": 0.1},
         first=13,
     ),
     mutant(
@@ -149,7 +149,7 @@ SNAPSHOTS = (
         "W5",
         100,
         ("raft.core:Core.may_campaign", "busy = self.installing or self.stateless", "busy = self.installing"),
-        focus={"small_cuts": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
         first=12,
     ),
     mutant(
@@ -161,7 +161,7 @@ SNAPSHOTS = (
             "not (executor.handed or executor.installing or node.stateless)",
             "not (executor.handed or executor.installing)",
         ),
-        focus={"small_cuts": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
+        focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
     ),
     scripted(
         "a record that was read before it was forgotten is believed",

@@ -5,7 +5,7 @@ from mutants.catalogue.mutant import mutant, scripted
 SENDER = "server.peers.snapshots:SnapshotSender"
 RECEIVER = "server.peers.snapshots:SnapshotReceiver"
 
-LATE = {"small_cuts": True, "nodes": 3, "partitions": 60.0, "crashes": 30.0}
+LATE = {"small_checkpoints": True, "nodes": 3, "partitions": 60.0, "crashes": 30.0}
 """Followers that come back too late for the log."""
 BROKEN = LATE | {"resets": 120.0, "power_losses": 30.0}
 """Transfers that seldom get through at once."""

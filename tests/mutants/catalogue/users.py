@@ -27,7 +27,7 @@ USERS = (
         "C1",
         40,
         ("kv.machine:StateMachine.freeze", "users=self.users.data,", ""),
-        focus=AT_WORK | {"small_cuts": True, "crashes": 60.0},
+        focus=AT_WORK | {"small_checkpoints": True, "crashes": 60.0},
     ),
     scripted(
         "a new user has the connections of a former one",

@@ -266,12 +266,12 @@ class Load:
         self,
         commands: Commands,
         operation: str,
-        rings: Sequence[Sequence[Address]],
+        server_lists: Sequence[Sequence[Address]],
         pipeline: int,
         rate: float | None,
         greeting: bytes = b"",
     ) -> None:
-        """`rings` has the servers of each client, the one that it should use first.
+        """`server_lists` has the servers of each client, the one that it should use first.
 
         `greeting` logs a connection in, and is all that is sent before it is answered.
         """
@@ -289,7 +289,7 @@ class Load:
         self.left = 0.0
         """Seconds for which it will still be measured."""
         self._pipeline = pipeline
-        self._clients = [Client(self, ring) for ring in rings]
+        self._clients = [Client(self, servers) for servers in server_lists]
         self._ending = False
         self._reconnecting: set[asyncio.Task[None]] = set()
         self._failure: ProtocolError | None = None

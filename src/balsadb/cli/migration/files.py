@@ -14,8 +14,8 @@ from typing import Any, Final
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
 from balsadb.cli.migration import slices
-from balsadb.cli.migration.file import Stored, Writer, read_file
 from balsadb.cli.migration.importing import show_progress
+from balsadb.cli.migration.rdb_file import Stored, Writer, read_file
 from balsadb.cli.migration.source import SCANNED
 from balsadb.cli.output import say
 from balsadb.client.blocking import BlockingClerk

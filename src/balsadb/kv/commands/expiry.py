@@ -214,7 +214,7 @@ def _setting(name: bytes, unit_ms: int, since: bytes, argument: bytes) -> Comman
         name,
         partial(_set_with_time, unit_ms, name.lower()),
         4,
-        b"Store a value under a key that expires after so many " + argument,
+        b"Store a value under a key that expires after the given " + argument,
         b"key %b value" % argument,
         since,
         b"OW update",

@@ -171,7 +171,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 
 
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
-    """Run a program with so many keys in a transaction that has begun, and commit that unless it fails."""
+    """Run a program with this many keys in a transaction that has begun, and commit that unless it fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
     try:

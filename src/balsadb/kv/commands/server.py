@@ -129,7 +129,7 @@ COMMANDS: Final = (
         b"WAIT",
         3,
         b"blocking",
-        b"Return how many other nodes have the connection's writes on their disks, as soon as so many have",
+        b"Return how many other nodes have the connection's writes on disk, as soon as numreplicas have",
         group=b"generic",
         since=b"3.0.0",
         categories=b"slow blocking connection",

@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.batch import EXEC, ONCE
 from balsadb.kv.command import Command, Handler, Kind, Subcommand
-from balsadb.kv.command_record import ONCE_WORDS, Note
+from balsadb.kv.command_record import ONCE_WORDS, CommandRecord
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.keyspace import Keyspace
@@ -40,7 +40,7 @@ class Attempt:
 
     __slots__ = ("_is_last", "_note", "_sequence", "_session")
 
-    def __init__(self, note: Note) -> None:
+    def __init__(self, note: CommandRecord) -> None:
         self._session: Session | None = None
         self._sequence = 0
         self._is_last = False

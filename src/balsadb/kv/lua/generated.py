@@ -27,7 +27,7 @@ class Globals(NamedTuple):
     iterators: Mapping[Function, str]
     """`pairs` and `ipairs`, and what loops over the same in Python."""
     shortcuts: Mapping[tuple[Function, int], Function]
-    """What is called in the place of a function with so many arguments."""
+    """What is called in the place of a function with this many arguments."""
     listed: Mapping[Function, tuple[Function, Function]]
     """The same for any number of them, which come in a list: where its result is taken, and where not."""
 

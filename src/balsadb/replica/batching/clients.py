@@ -27,7 +27,7 @@ wait."""
 BACK_SHARE: Final = 3 / 4
 """Commands are expected when this share of the clients that were answered before came back at once."""
 PATIENCE: Final = 2
-"""No wait takes longer than so many times the batch before. A client that comes later loses less by waiting
+"""No wait takes longer than this many times the batch before. A client that comes later loses less by waiting
 for the next batch than all others by waiting for it."""
 PAUSE_MAX: Final = 255
 """After waits in vain up to this many batches leave without a wait."""

@@ -30,7 +30,7 @@ class ReadBatching:
         """How many more looks there may be."""
 
     def wait(self, waiting: int, under_way: int, asked_ms: int | None, now_ms: int) -> Wait:
-        """Tell until when so many reads wait, while `under_way` others wait for their answer.
+        """Tell until when this many reads wait, while `under_way` others wait for their answer.
 
         `asked_ms` is when the newest open question was asked; None: there is none.
         """
@@ -49,5 +49,5 @@ class ReadBatching:
         return Wait.NOT
 
     def answered(self, reads: int, waiting: int) -> None:
-        """Note that so many reads have their answer, while others wait."""
+        """Note that this many reads have their answer, while others wait."""
         self._together, self._seen, self._looks = reads + waiting, 0, LOOKS_MAX

@@ -28,7 +28,7 @@ class WriteBatching:
         """When the newest batch left."""
 
     def wait(self, requests: int, commands: int, under_way: int, disk_idle: bool, now_ms: int) -> Wait:
-        """Tell until when so many requests, with so many commands, wait.
+        """Tell until when this many requests, with this many commands, wait.
 
         `under_way` is how many have left and have no answer yet.
         """

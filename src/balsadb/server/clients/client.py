@@ -32,9 +32,9 @@ class Client:
         self.stuck_since_ms = 0
         """Since when a command is incomplete or the client takes no reply; 0 when neither is the case."""
         self.noticed_ms = -1
-        """`last_command_ms` of the state when the registry looked last; -1 before that."""
+        """`last_command_ms` of the state when the sweeper looked last; -1 before that."""
         self.quiet_since_ms = 0
-        """When the registry has seen it change."""
+        """When the sweeper has seen it change."""
         self.transport: asyncio.Transport | None = None
         self.state = ClientState(0)
 
@@ -53,7 +53,7 @@ class Client:
         raise NotImplementedError
 
     def go_on(self) -> None:
-        """Take more of what has come, or read again. Called by the registry when it is this client's turn."""
+        """Take more of what has come, or read again. Called by the scheduler in this client's turn."""
         raise NotImplementedError
 
     def pass_on_gathered(self) -> None:

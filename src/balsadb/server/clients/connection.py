@@ -112,7 +112,7 @@ class ClientConnection(Client):
         self._behind = False
         """True while the client does not read its replies."""
         self._given = self._taken = 0
-        """Bytes of all replies, and how many of them the kernel had taken when the registry looked last."""
+        """Bytes of all replies, and how many of them the kernel had taken when the sweeper looked last."""
         self._unread = 0
         """Bytes of the replies that wait because the client does not read."""
         self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
@@ -561,7 +561,7 @@ class ClientConnection(Client):
             self._registry.scheduler.go_on_later(self)
 
     def go_on(self) -> None:
-        """Take more of what has come, or read again. Called by the registry when it is this client's turn."""
+        """Take more of what has come, or read again. Called by the scheduler in this client's turn."""
         if self.transport is None or self._closing:
             return
         if self._logged_out:

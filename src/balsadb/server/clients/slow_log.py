@@ -75,7 +75,7 @@ class SlowLog:
         self._watch(self.stopwatch if limits else None)
 
     def keep(self, entries_max: int) -> None:
-        """Keep so many entries."""
+        """Keep this many entries."""
         self.entries_max = entries_max
         while len(self.entries) > min(entries_max, ENTRIES_LIMIT):
             self.entries.pop()

@@ -57,7 +57,7 @@ Readiness: TypeAlias = Callable[[], str | None]
 
 _READY: Final[web.AppKey[Readiness]] = web.AppKey("ready")
 _BACKUPS: Final[web.AppKey[Backups]] = web.AppKey("backups")
-_INSIGHT: Final[web.AppKey[Introspection]] = web.AppKey("insight")
+_INTROSPECTION: Final[web.AppKey[Introspection]] = web.AppKey("introspection")
 _METRICS: Final[web.AppKey[Metrics]] = web.AppKey("metrics")
 _EVENTS: Final[web.AppKey[Events]] = web.AppKey("events")
 _ACCESS: Final[web.AppKey[Access]] = web.AppKey("access")
@@ -104,7 +104,7 @@ def create_app(
 
 
 def _add_figures(app: web.Application, introspection: Introspection) -> None:
-    app[_INSIGHT], app[_METRICS], app[_PAGE] = introspection, Metrics(introspection), Page()
+    app[_INTROSPECTION], app[_METRICS], app[_PAGE] = introspection, Metrics(introspection), Page()
     app[_EVENTS] = events = Events(introspection)
     for path in app[_PAGE].files:
         app.router.add_get(path, _dashboard)
@@ -289,7 +289,7 @@ async def _metrics(request: web.Request) -> web.Response:
 
 
 async def _status(request: web.Request) -> web.Response:
-    body = msgspec.json.encode(request.app[_INSIGHT].status())
+    body = msgspec.json.encode(request.app[_INTROSPECTION].status())
     headers = {**_FIGURES_HEADERS, "Content-Type": "application/json"}
     return web.Response(body=msgspec.json.format(body, indent=2) + b"\n", headers=headers)
 

@@ -425,8 +425,8 @@ def _stop(error: Exception) -> NoReturn:
 
 
 def _ignore(*_: object) -> None:
-    """Stand in until a listener is there."""
+    """Stand in until a callback is set."""
 
 
 def _nothing() -> None:
-    """Stand in until a listener is there."""
+    """Stand in until a callback is set."""

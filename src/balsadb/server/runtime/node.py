@@ -453,7 +453,7 @@ class Node:
 
     @property
     def registry(self) -> ClientRegistry:
-        """The client port."""
+        """All client connections."""
         return self._registry
 
     @property

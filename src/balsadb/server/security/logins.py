@@ -121,7 +121,7 @@ class Logins:
         self._asking = 0
         """Checks that wait for this node's state to be confirmed."""
         self.confirm: Callable[[Done], None] = lambda done: done(None)
-        """Calls back when this node's state is as new as now, or says why not. Set by the listener."""
+        """Calls back when this node's state is as new as now, or says why not. Set by the registry."""
         self._parties: dict[str, int] = {}
         """How many checks there are for each address."""
         self._failures: dict[str, tuple[int, float]] = {}

@@ -6,8 +6,8 @@ cluster as Redis clients see it (`cluster.py`, `sentinel.py`, `topology.py`) and
 
 A handler is a function of (client, view, argv): what is known about the connection, what the node says about
 itself, and the arguments. It returns a reply, and may change the client's state and nothing else. It never
-raises, whatever bytes come. RESET, QUIT, MULTI, EXEC and DISCARD belong to the listener, which owns the
-connection, and RAFT DIGEST goes through the log.
+raises, whatever bytes come. RESET, QUIT, MULTI, EXEC and DISCARD belong to the dispatcher, and
+RAFT DIGEST goes through the log.
 
 `run` is the only entry point.
 """

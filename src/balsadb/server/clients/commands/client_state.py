@@ -58,7 +58,7 @@ class Interest:
 class ClientState:
     """One client connection, without its socket.
 
-    The listener makes one per connection (or subclasses it) and keeps the counters up to date. Commands
+    The registry makes one per connection, and the connection keeps its counters up to date. Commands
     change only `name`, `lib_name`, `lib_version`, `resp3`, `replies`, `database`, `readonly`, `no_evict`,
     `no_touch` and `user`.
     """

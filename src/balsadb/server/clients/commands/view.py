@@ -162,7 +162,7 @@ class NodeView(Protocol):
 
     @property
     def registry(self) -> RegistryView:
-        """The client port: all connections of the node, and what operators want to know of them."""
+        """All connections of the node, and what operators want to know of them."""
         ...
 
     def memory(self) -> Mapping[str, int]:

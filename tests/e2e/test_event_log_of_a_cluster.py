@@ -33,7 +33,7 @@ def said(node, event: str, **fields) -> bool:
     return any(fields.items() <= line.items() for line in events(node, event))
 
 
-def test_the_life_of_a_cluster_stands_in_the_journals_of_its_nodes_and_its_data_do_not():
+def test_the_life_of_a_cluster_stands_in_the_logs_of_its_nodes_and_its_data_do_not():
     with LocalCluster(nodes=3, settings={"log-format": "json"}) as cluster:
         first = cluster.wait_leader()
         with BlockingClerk(cluster.servers) as clerk:
@@ -86,7 +86,7 @@ def test_a_leader_that_hears_nobody_says_so(cluster):
     assert "event=role role=follower previous=leader" in node.log_path.read_text()
 
 
-def test_strangers_at_the_port_of_the_peers_can_not_flood_the_journal():
+def test_strangers_at_the_port_of_the_peers_can_not_flood_the_log():
     with LocalCluster(nodes=1, settings={"log-format": "json"}) as cluster:
         (node,) = cluster.nodes.values()
         began = time.monotonic()
