@@ -7,12 +7,14 @@ from functools import cache
 
 import pytest
 
+from balsadb.cli.migration import slices
+from balsadb.errors import CommandError
 from balsadb.kv import tree
 from balsadb.kv.execution import run_inside
 from balsadb.kv.limits import CHANGE_BYTES_MAX, ITEMS_MAX, KEY_BYTES_MAX, REPLY_BYTES_MAX
 from balsadb.kv.refusals import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, REPLY_TOO_LONG
-from balsadb.kv.reply import Refusal, Reply
-from kv.test_against_redis import Upgraded
+from balsadb.kv.reply import OK, Refusal, Reply
+from kv.test_against_redis import Ours, Upgraded
 from kv.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, WAITING, Draw
 
 MIB = 1024 * 1024
@@ -29,6 +31,9 @@ LPOP list 100
 ZPOPMIN ranks 100
 ZREMRANGEBYRANK ranks 0 100
 LTRIM list 0 90
+XREADGROUP GROUP g me STREAMS stream stream >|0 >|0
+XAUTOCLAIM stream g other 0 0
+XGROUP DELCONSUMER stream g me
 """
 
 
@@ -49,6 +54,8 @@ def with_pages() -> Upgraded:
     do(ours, "RPUSH", "list", *members)
     do(ours, "SADD", "set", *members)
     do(ours, "ZADD", "ranks", *[word for member in members for word in (1, member)])
+    do(ours, "XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM")
+    ours.ask([[b"XADD", b"stream", b"*", b"field", b"value"]] * 100, [])
     return ours
 
 
@@ -139,7 +146,8 @@ def heavy() -> Upgraded:
         do(ours, "SADD", f"half{number % 2}", element)
         do(ours, "ZADD", "ranks", number, element)
         do(ours, "HSET", "hash", number, element)
-        do(ours, "XADD", "stream", "*", "field", element)
+        do(ours, "XADD", "stream", number + 1, "field", element)
+    do(ours, "XGROUP", "CREATE", "stream", "group", 0)
     do(ours, "SET", "string", bytes(MIB))
     do(ours, "RPUSH", "names", *["ring"] * 100)
     return ours
@@ -163,7 +171,7 @@ def heavy() -> Upgraded:
         "HRANDFIELD hash -100000 WITHVALUES",
         "SORT names BY nosort GET st*",
         "XRANGE stream - +",
-        "XREAD STREAMS stream stream 0 0",
+        "XCLAIM stream group me 0" + 100 * " 1-0",
         "DUMP list",
     ],
     ids=lambda words: words.split()[0],
@@ -184,9 +192,43 @@ def test_scans_and_readers_of_streams_get_it_in_parts() -> None:
         cursor, some = ours.machine.read([b"HSCAN", b"hash", cursor, b"COUNT", b"500"])
         fields, calls = fields + some[::2], calls + 1
     assert (sorted(map(int, fields)), calls) == (list(range(66)), 2)
-    do(ours, "XGROUP", "CREATE", "stream", "group", 0)
     parts = [do(ours, "XREADGROUP", "GROUP", "group", "me", "STREAMS", "stream", ">") for _ in range(2)]
     assert [len(part.pairs[0][1]) for part in parts] == [63, 3]
+    for words in ("XREAD",), ("XREADGROUP", "GROUP", "group", "me"):
+        both = do(ours, *words, "STREAMS", "stream", "stream", 0, 0)
+        assert [len(entries) for _, entries in both.pairs] == [63]
+    then, claimed, _ = do(ours, "XAUTOCLAIM", "stream", "group", "other", 0, 0)
+    assert (then, len(claimed)) == (b"64-0", 63)
+
+
+def test_fields_are_told_however_large_their_values_are() -> None:
+    assert len(do(heavy(), "HKEYS", "hash")) == len(do(heavy(), "HRANDFIELD", "hash", 100)) == 66
+
+
+@pytest.mark.parametrize(("kind", "key"), [("list", b"list"), ("stream", b"stream"), ("hash", b"hash")])
+def test_export_and_import_read_large_elements_in_smaller_slices(kind: str, key: bytes) -> None:
+    def ask(*words: str | bytes | int) -> Reply:
+        reply = heavy().machine.read([word if type(word) is bytes else str(word).encode() for word in words])
+        if isinstance(reply, Refusal):
+            raise CommandError(reply.text.decode())
+        return reply
+
+    how = slices._KINDS[kind]
+    items = [item for some in how.slices(ask, key) for item in some]
+    assert len(items) == (132 if kind == "hash" else 66)
+    at = 0
+    for some in slices._comparable(iter([items])):  # a Redis gives all at once
+        question, expected = how.look(key, some, at)
+        assert ask(*question) == expected
+        at += len(some)
+    assert at == len(items)
+
+
+def test_replies_count_as_older_members_count_them_until_all_have_the_types() -> None:
+    reads = [[b"EXEC", b"1"], [b"MGET", *[b"k"] * 5]]
+    for machine, reply in (Ours(), OK), (Upgraded(), OVER_BUDGET):
+        machine.ask([[b"SET", b"k", bytes(7 * MIB)]], [])
+        assert machine.ask([*reads, *reads, [b"SET", b"z", b"1"]], [])[-1] is reply
 
 
 @pytest.mark.parametrize(

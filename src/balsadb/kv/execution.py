@@ -55,6 +55,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 _ONCE: Final = COMMANDS[b"ONCE"]
 _OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
 _STATUS: Final = Status
+_TYPES: Final = TYPES
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
 """Small enough for compiled code to compare it without making an object."""
@@ -223,7 +224,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             reply = _run_oddly_written(space, argv, position)
         if type(reply) is not _STATUS:
             # rule S5: a few bytes of log can ask for gigabytes of replies, on every replica.
-            space.spent += _size(reply)
+            space.spent += _size(space, reply)
         replies.append(reply)
         position += 1
         if stopwatch is not None:
@@ -310,7 +311,7 @@ def _run_queued(
         if reply is OVER_BUDGET:
             space.spent = _EXHAUSTED  # the work was done, though in vain
             return TRANSACTION_TOO_LARGE
-        size += _size(reply)
+        size += _size(space, reply)
         if size > REPLY_BYTES_MAX:
             space.spent += inner.spent
             return REPLY_TOO_LONG
@@ -407,12 +408,14 @@ def _find_inside(runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: R
     return refusal if runner is None else runner[0]
 
 
-def _size(reply: Reply) -> int:
+def _size(space: Keyspace, reply: Reply) -> int:
     """Return `value_bytes`; for the usual replies without a call of what is not compiled."""
     if isinstance(reply, bytes):
         return len(reply)
+    if space.level < _TYPES:  # older members count no deeper
+        return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if isinstance(reply, list):
-        return sum(_size(item) for item in reply)
+        return sum(_size(space, item) for item in reply)
     return 0 if reply is None or isinstance(reply, int) or type(reply) is _STATUS else value_bytes(reply)
 
 
@@ -494,7 +497,7 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
         reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
         if isinstance(reply, Blocked):
             reply = reply.otherwise
-        size += _size(reply)
+        size += _size(space, reply)
         if size > REPLY_BYTES_MAX:
             return REPLY_TOO_LONG
         replies.append(reply)

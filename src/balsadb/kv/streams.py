@@ -290,7 +290,7 @@ class Group:
         start = self.by_consumer.rank(prefix + first)
         end = self.by_consumer.rank(prefix + (LAST + b"\0" if behind is None else behind))
         return [
-            key[len(prefix) :] for key in self.by_consumer.key_range(start, min(count, max(0, end - start)))
+            key[len(prefix) :] for key in self.by_consumer.all_keys(start, min(count, max(0, end - start)))
         ]
 
     def drop_consumer(self, name: bytes) -> int:

@@ -114,6 +114,10 @@ class Tree:
             start += taken
             count -= taken
 
+    def all_keys(self, start: int, count: int) -> list[bytes]:
+        """Return the keys of items from a position on, however large the items are."""
+        return [key for keys, _ in self.chunks(start, count) for key in keys]
+
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
         """Return the keys of items from a position on. Raises Refused when no reply could hold the items."""
         return self._range(start, count, False)[0]

@@ -7,9 +7,11 @@ from typing import Any, Final, NamedTuple
 
 from balsadb.client.encoding import Word
 from balsadb.errors import CommandError
-from balsadb.kv.limits import VALUE_BYTES_MAX
+from balsadb.kv.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
+from balsadb.kv.refusals import REPLY_TOO_LONG
+from balsadb.kv.reply import value_bytes
 from balsadb.kv.streams import make_id, split_id
 
 SLICE: Final = 1_000
@@ -31,10 +33,22 @@ class _Kind(NamedTuple):
     """A command about the elements of a slice, which begins at a position, and its answer where they are."""
 
 
+def _fitting(ask: Callable[[int], Any]) -> Any:
+    """Ask for a slice, and for a smaller one while the elements are too large for a reply."""
+    count = SLICE
+    while True:
+        try:
+            return ask(count)
+        except CommandError as error:
+            if count == 1 or str(error) != REPLY_TOO_LONG.text.decode():
+                raise
+            count = max(1, count // 4)
+
+
 def _ranges(command: str) -> Callable[[Ask, bytes], Iterator[list[Any]]]:
     def read(ask: Ask, key: bytes) -> Iterator[list[Any]]:
         start = 0
-        while found := ask(command, key, start, start + SLICE - 1):
+        while found := _fitting(lambda count: ask(command, key, start, start + count - 1)):  # noqa: B023
             yield found
             start += len(found)
 
@@ -56,7 +70,7 @@ def _scans(command: str) -> Callable[[Ask, bytes], Iterator[list[Any]]]:
 
 def _entries(ask: Ask, key: bytes) -> Iterator[list[Any]]:
     start = b"-"
-    while found := ask("XRANGE", key, start, "+", "COUNT", SLICE):
+    while found := _fitting(lambda count: ask("XRANGE", key, start, "+", "COUNT", count)):  # noqa: B023
         yield found
         start = b"(" + found[-1][0]
 
@@ -109,7 +123,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
     if there(how.counter, key) != here(how.counter, key):
         return False
     at = 0
-    for found in how.slices(there, key):
+    for found in _comparable(how.slices(there, key)):
         question, expected = how.look(key, found, at)
         if not _is_same(kind, here(*question), expected):
             return False
@@ -117,6 +131,16 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
             return False
         at += len(found)
     return kind != "stream" or _groups(there, key) == _groups(here, key)
+
+
+def _comparable(slices: Iterator[list[Any]]) -> Iterator[list[Any]]:
+    """Cut slices in halves until a reply of ours can hold each, and keep pairs together."""
+    for found in slices:
+        if len(found) > 2 and value_bytes(found) > REPLY_BYTES_MAX // 2:
+            half = (len(found) + 2) // 4 * 2
+            yield from _comparable(iter((found[:half], found[half:])))
+        else:
+            yield found
 
 
 def _is_same(kind: str, answer: Any, expected: Any) -> bool:

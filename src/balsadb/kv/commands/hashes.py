@@ -126,8 +126,7 @@ def hexists(space: Keyspace, argv: list[bytes]) -> Reply:
     return int(found is not None and found.get(argv[2]) is not None)
 
 
-def _all(space: Keyspace, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
-    found = find(space, argv[1])
+def _all(found: Hash | None, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
     if found is None:
         return []
     check_items(len(found.tree), argv[0].upper(), b"HSCAN")
@@ -137,19 +136,25 @@ def _all(space: Keyspace, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
 @_hash.command("HGETALL", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hgetall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields with their values."""
-    return Mapping(list(_all(space, argv)))
+    return Mapping(list(_all(find(space, argv[1]), argv)))
 
 
 @_hash.command("HKEYS", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields."""
-    return [field for field, _ in _all(space, argv)]
+    found = find(space, argv[1])
+    if found is None or len(found) < len(found.tree):  # some are due, and not removed yet
+        return [field for field, _ in _all(found, argv)]
+    check_items(len(found), b"HKEYS", b"HSCAN")
+    fields = found.tree.all_keys(0, len(found))  # the values may be too much for a reply
+    check_reply(sum(len(field) for field in fields))
+    return list(fields)
 
 
 @_hash.command("HVALS", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hvals(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all values."""
-    return [value for _, value in _all(space, argv)]
+    return [value for _, value in _all(find(space, argv[1]), argv)]
 
 
 @_hash.command("HINCRBY", 4, "2.0.0", "write denyoom fast", "1:RW access update", "key field increment")
@@ -210,10 +215,11 @@ def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
     found = find(space, argv[1])
     pairs: list[tuple[Reply, Reply]] = []
     if found is not None and len(found) < len(found.tree):  # some are due, and not removed yet
-        items = _all(space, argv)
+        items = _all(found, argv)
         pairs += draw(space, items.__getitem__, len(items), count)
     elif found is not None:
-        drawn = draw(space, found.tree.at, len(found.tree), count)
+        tree = found.tree
+        drawn = draw(space, tree.at if with_values else lambda at: (tree.at(at)[0], None), len(tree), count)
         pairs += [(field, value[0] if type(value) is list else value) for field, value in drawn]
     if count is None:
         return pairs[0][0] if pairs else None

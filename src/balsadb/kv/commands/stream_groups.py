@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.command import Kind
-from balsadb.kv.commands.arguments import take_count, take_integer
+from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.stream_reading import no_group
 from balsadb.kv.commands.streams import find, own, take_id, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.limits import ITEMS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.pages import weight
 from balsadb.kv.refusals import SYNTAX_ERROR, shown
 from balsadb.kv.reply import OK, NullArray, Refusal, Reply
 from balsadb.kv.streams import (
@@ -185,7 +186,7 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
     else:
         start, behind = pending.rank(bounds[0]), next_id(bounds[1])
         end = len(pending) if behind is None else pending.rank(behind)
-        ids = pending.key_range(start, min(ITEMS_MAX, max(0, end - start)))
+        ids = pending.all_keys(start, min(ITEMS_MAX, max(0, end - start)))
     for id in ids:
         if len(replies) == count:
             break
@@ -247,6 +248,8 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             case _:
                 return Refusal(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
         at += 2
+    if not just_id:
+        _check_claimed(space, argv[1], ids)
     space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
@@ -272,6 +275,15 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         consumer[ACTIVE] = now_ms
         replies.append(show_id(id) if just_id else [show_id(id), list(fields)])
     return replies
+
+
+def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
+    """Refuse to claim entries that no reply could hold."""
+    stream, size = find(space, key), 0
+    if stream is not None:
+        for id in ids:
+            size += weight(stream.entries.get(id))
+            check_reply(size)
 
 
 @_stream.command(
@@ -310,11 +322,12 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     claimed: list[Reply] = []
     deleted: list[Reply] = []
     start = group.pending.rank(LAST if bounds is None else bounds[0])
-    looked = group.pending.key_range(start, 10 * count + 1)
+    looked = group.pending.all_keys(start, 10 * count + 1)
     then = looked.pop() if len(looked) > 10 * count else b""
-    for place, id in enumerate(looked):
+    size = 0
+    for id in looked:
         if len(claimed) + len(deleted) == count:
-            then = looked[place]
+            then = id
             break
         _, delivered_ms, times = group.pending.get(id)
         if idle_ms and now_ms - delivered_ms < idle_ms:
@@ -324,6 +337,10 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             group.acknowledge(id)
             deleted.append(show_id(id))
             continue
+        size += 0 if just_id else weight(fields)
+        if size > REPLY_BYTES_MAX and claimed:
+            then = id
+            break
         group.deliver(id, argv[3], now_ms, times + (not just_id))
         consumer[ACTIVE] = now_ms
         claimed.append(show_id(id) if just_id else [show_id(id), list(fields)])

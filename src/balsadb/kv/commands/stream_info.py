@@ -119,7 +119,7 @@ def _progress(stream: Stream, plain: list[Any]) -> list[tuple[Reply, Reply]]:
     return [
         (b"last-delivered-id", show_id(plain[DELIVERED])),
         (b"entries-read", plain[READ] if plain[READ] >= 0 else None),
-        (b"lag", _lag(stream, plain) if stream.added else 0),
+        (b"lag", _lag(stream, plain) if len(stream) else 0),
     ]
 
 

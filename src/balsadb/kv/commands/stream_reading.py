@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_reply, take_integer, take_timeout_ms
+from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.limits import ITEMS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.pages import weight
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import Keyed, NullArray, Refusal, Reply, value_bytes
+from balsadb.kv.reply import Keyed, NullArray, Refusal, Reply
 from balsadb.kv.streams import (
     ACTIVE,
     DELIVERED,
     FIRST,
     LAST,
     SEEN,
+    Entry,
     Group,
     Stream,
     next_id,
@@ -57,18 +59,29 @@ def _meaningless(id: bytes) -> Refusal:
 class _Reading:
     """The words of XREAD and XREADGROUP."""
 
-    __slots__ = ("block_ms", "consumer", "count", "group", "ids", "keys", "no_ack")
+    __slots__ = ("block_ms", "consumer", "count", "group", "ids", "keys", "no_ack", "room")
 
     def __init__(self, space: Keyspace, argv: list[bytes], grouped: bool) -> None:
         self.count, self.block_ms, self.no_ack = ITEMS_MAX, -1, False
         self.group: bytes | None = None
         self.consumer = b""
+        self.room = REPLY_BYTES_MAX
+        """Bytes that the reply can still take, of all streams together."""
         self.keys: list[bytes] = []
         self.ids: list[bytes] = []
         at = 1
         while not self.keys:
             at = self._take_option(argv, at, grouped)
         self._check(space, argv[0], grouped)
+
+    def next_entries(self, stream: Stream, start: bytes) -> list[Entry]:
+        """Return the entries from an id on that are asked for and fit into the reply."""
+        entries = stream.between(start, LAST, self.count, partly=True) if self.room > 0 else []
+        for place, entry in enumerate(entries):
+            self.room -= weight(entry[1])
+            if self.room < 0:
+                return entries[:place]
+        return entries
 
     def _check(self, space: Keyspace, name: bytes, grouped: bool) -> None:
         # Not in `__init__`: there the compiler takes it for certain that the group is still None.
@@ -119,7 +132,6 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
     asked = _Reading(space, argv, False)
     found: list[tuple[Reply, Reply]] = []
     ids: list[bytes] = []
-    size = 0
     for key, word in zip(asked.keys, asked.ids, strict=True):
         if word == b">":
             return _NOT_IN_XREAD
@@ -129,12 +141,9 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
         start = next_id(after)
         if stream is None or start is None:
             continue
-        entries = stream.between(start, LAST, asked.count, partly=True)
+        entries = asked.next_entries(stream, start)
         if entries:
             found.append((key, show_entries(entries)))
-            size += value_bytes(found[-1][1])
-            if len(found) > 1:
-                check_reply(size)
     if found:
         return Keyed(found)
     if asked.block_ms < 0:
@@ -201,7 +210,7 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
     consumer = group.take_consumer(asked.consumer, space.log_time_ms)
     consumer[SEEN] = space.log_time_ms
     start = next_id(group.plain[DELIVERED])
-    entries = [] if start is None else stream.between(start, LAST, asked.count, partly=True)
+    entries = [] if start is None else asked.next_entries(stream, start)
     if not entries:
         return None
     stream, group = _own_group(space, key, asked.group, True)
@@ -213,14 +222,17 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
     return show_entries(entries)
 
 
-def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) -> list[Reply]:
-    """Return what is pending with a consumer behind an id; None in the place of fields that are deleted."""
+def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) -> list[Reply] | None:
+    """Return what is pending with a consumer behind an id; None when the reply has room for none of it."""
     stream, group = _own_group(space, key, asked.group, False)
     group.take_consumer(asked.consumer, space.log_time_ms)[SEEN] = space.log_time_ms
     replies: list[Reply] = []
     start = next_id(after)
     for id in [] if start is None else group.of_consumer(asked.consumer, start, LAST, asked.count):
         fields = stream.entries.get(id)
+        asked.room -= weight(fields)
+        if asked.room < 0:
+            return replies or None
         replies.append([show_id(id), NullArray() if fields is ABSENT else list(fields)])
         _, _, times = group.pending.get(id)
         group.deliver(id, asked.consumer, space.log_time_ms, times + 1)
