@@ -13,7 +13,7 @@ from balsadb import LeaseLost, UsageError
 
 def test_no_more_holders_than_places(clerk, other):
     inside, most, tokens = 0, 0, []
-    guard = threading.Lock()
+    guard, full = threading.Lock(), threading.Event()
 
     def use(clerk):
         nonlocal inside, most
@@ -23,6 +23,9 @@ def test_no_more_holders_than_places(clerk, other):
                     inside += 1
                     most = max(most, inside)
                     tokens.append(place.token)
+                    if inside == 3:
+                        full.set()
+                full.wait(10)  # on a slow machine the first ones would leave before the third one comes
                 time.sleep(0.01)
                 with guard:
                     inside -= 1
