@@ -132,3 +132,10 @@ def test_a_page_that_transactions_change_again_and_again_counts_once_towards_a_c
     commands = [[b"EXEC", b"2"], [b"RPOP", b"key"], [b"LPUSH", b"key", VALUE]] * 100
     assert machine.apply_commands(2, 1, 2, encode_batch(1, 1, 2, commands)).replies == [[VALUE, 40]] * 100
     assert machine.changed_bytes < 2 * NODE_BYTES
+
+
+def test_a_list_is_counted_right_after_many_elements_went_at_once() -> None:
+    machine = StateMachine([1])
+    words = [b"RPUSH key " + b" ".join(b"%d" % n for n in range(1_000)), b"LPOP key 100", b"RPOP key 10"]
+    commands = [one.split() for one in (*words, b"LLEN key", b"LINDEX key 500")]
+    assert machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands)).replies[-2:] == [890, b"600"]

@@ -16,7 +16,7 @@ COLLECTIONS = (
     scripted(
         "a branch counts elements that were taken away",
         "S4",
-        "kv/test_tree.py::test_list_tree_is_a_list",
+        "kv/test_element_costs.py::test_a_list_is_counted_right_after_many_elements_went_at_once",
         ("kv.tree:Tree._cut_out", "counts[place] -= count", "counts[place] -= 1"),
     ),
     scripted(
