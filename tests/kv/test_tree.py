@@ -99,11 +99,12 @@ def test_list_tree_is_a_list(seed):
             model[position] = b"new"
         else:
             position = rng.choice((0, len(model) - 1, rng.randrange(len(model))))
-            count = min(rng.choice((1, 1, 1, 1, 200)), len(model) - position)
+            count = min(200 if rng.random() < 0.002 else 1, len(model) - position)
             tree.remove(position, count)
             del model[position : position + count]
         if step % 4_000 == 0:
             check(space, collection)
+            assert collection.pages > 10 or step != 8_000
             assert tree.value_range() == model
             start = rng.randrange(len(model) + 1)
             assert tree.value_range(start, 100) == model[start : start + 100]
