@@ -86,6 +86,8 @@ class World:
         self.members = MemberWatch(self.configuration)
         self._digests = EqualDigests()
         self._log_time = LogTime()
+        self._led: dict[Term, tuple[Configuration, Index]] = {}
+        """The last configuration of each leader, and how far it has committed."""
         self.servers: dict[NodeId, Server] = {}
         for node in voters:
             self.servers[node] = Server(self, node, self._fork(rng))
@@ -347,6 +349,8 @@ class World:
         assert server.replica is not None
         node = server.replica.node
         self.members.look(server.replica)
+        if node.role is Role.LEADER:
+            self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
         if self.plan.small_caches:  # with room for everything, no bound is ever reached
             check_bounds(node)
@@ -417,9 +421,11 @@ class World:
     def _in_force(self, replica: Replica) -> list[Configuration]:
         """Return the configurations by whose majorities the newest applied entry may have been committed.
 
-        That is the one applied here, or one behind it that is in force in a log without being applied.
+        That is the one applied here, or one behind it that is in force in a log without being applied, or was
+        in force at a leader that has committed the entry: the next leader may overwrite that one.
         """
         later = [s.replica.node.configuration for s in self.servers.values() if s.replica is not None]
+        later += [led for led, commit in self._led.values() if commit >= replica.machine.applied_index]
         return [replica.configuration, *(c for c in later if c != replica.configuration)]
 
     @property

@@ -1,0 +1,13 @@
+"""The check of durability knows a configuration that has committed entries and was overwritten then."""
+
+import pytest
+
+from balsadb.sim.world import World
+
+
+@pytest.mark.slow
+def test_entries_that_it_has_committed_count_as_durable():
+    """The leader leaves a joint configuration and commits with the new majority; its successor is joint."""
+    world = World(2110)
+    world.run()
+    assert world.log_checker.newest > 64
