@@ -16,11 +16,10 @@ def browser():
     program = require("chromium")
     with sync_playwright() as playwright:
         # Without its sandbox, because tests may run as root, where it has none.
-        browser = playwright.chromium.launch(
+        # No `close`, which has no time limit. Playwright's own end kills a Chromium that hangs after 30 s.
+        yield playwright.chromium.launch(
             executable_path=program, args=["--no-sandbox", "--disable-dev-shm-usage"]
         )
-        yield browser
-        browser.close()
 
 
 @pytest.fixture
