@@ -109,6 +109,7 @@ def test_every_view_and_type_has_its_picture(cluster, opened, take):
             go(page, "cluster")
             take(page, f"{screen}-cluster", "#cluster", "Download a backup")
             go(page, "status")
+            expect(page.locator("#figures")).to_contain_text("of type string3", timeout=SOON_MS)
             take(page, f"{screen}-status", "#headline", "All 3 nodes are there")
 
     dead = next(node for node in cluster.nodes.values() if node is not leader)

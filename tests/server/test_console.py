@@ -68,7 +68,7 @@ def test_commands_run_as_those_of_a_client_of_the_port(tmp_path):
         assert await page.run("SET k other", database=3) == b"+OK\r\n"
         assert await page.run("GET k") == b"$1\r\n4\r\n"
         assert b"name=dashboard" in await page.run("CLIENT LIST")
-        assert len(node.clients()) == 0
+        assert len(node.registry.clients()) == 0
         bytes_ = "".join(map(chr, range(256)))
         sent = {"commands": [["SET", bytes_, bytes_], ["GET", bytes_]]}
         assert await page.post("commands", sent) == (200, b"+OK\r\n$256\r\n%b\r\n" % bytes(range(256)))
@@ -91,14 +91,14 @@ def test_one_may_listen_for_a_while(tmp_path):
     async def test(node, page) -> None:
         sent = {"commands": [["MONITOR"]], "listen_seconds": 0.5}
         listening = asyncio.ensure_future(page.post("commands", sent))
-        while not any(client.monitoring for client in node.clients()):  # noqa: ASYNC110
+        while not any(client.monitoring for client in node.registry.clients()):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         assert await redis(node, b"SET k v") == [b"+OK"]
         status, heard = await listening
         assert status == 200
         assert heard.startswith(b"+OK\r\n+")
         assert heard.endswith(b'"SET" "k" "v"\r\n')
-        assert not node.clients()
+        assert not node.registry.clients()
         assert (await page.post("commands", {**sent, "listen_seconds": 11}))[0] == 400
 
     with_node(tmp_path, test)

@@ -38,7 +38,7 @@ def test_a_client_that_leaves_while_it_waits_takes_nothing(tmp_path, inputs, pau
             for _ in range(5):
                 await leave(node, *inputs, pause=pause)
             async with asyncio.timeout(10):
-                while node.replica.waiting or len(node.clients()):  # noqa: ASYNC110
+                while node.replica.waiting or len(node.registry.clients()):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
             assert await redis(node, b"RPUSH q a", b"LLEN q") == [b":1", b":1"]
 

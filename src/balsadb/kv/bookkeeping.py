@@ -56,6 +56,8 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Libraries of functions."""
     events: int = 0
     """Classes of keyspace events that clients want to hear of (`kv.event_classes`)."""
+    kinds: tuple[tuple[int, ...], ...] = ()
+    """How many collections of each kind each database has."""
 
 
 _DECODER: Final = Decoder(Bookkeeping)

@@ -1,24 +1,19 @@
 """How many keys of which type there are, and what they take: counted on demand, by a look at every record.
 
-Nothing keeps these numbers. A string is set without a look at what its key held before, and with one each SET
-would take longer.
+Nothing keeps the numbers of elements and bytes. A string is set without a look at what its key held before,
+and with one each SET would take longer.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
 import msgspec
 
-from balsadb.kv.commands.keys import type_of
 from balsadb.kv.databases import Databases
 from balsadb.kv.names import NAMED, birth_of, generation_of, key_prefix, unquoted
-from balsadb.kv.pages import Collection
+from balsadb.kv.pages import TYPE_NAMES, Collection
 from balsadb.kv.records import Record
-
-TYPES_SHOWN: Final = ("string", "hash", "list", "set", "zset", "stream")
-"""In this order."""
 
 
 class Share(msgspec.Struct):
@@ -46,11 +41,11 @@ def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -
             owners[birth_of(name)].bytes += size
             continue
         key = name.removeprefix(key_prefix(generation)) if generation else unquoted(name)
-        type = type_of(value).text.decode()
+        type = TYPE_NAMES[value.kind if isinstance(value, Collection) else 0]
         share = found.setdefault((database, type), Share(database, type))
         share.keys += 1
         share.bytes += len(key) + size
         share.elements += value.count if isinstance(value, Collection) else 1
         if isinstance(value, Collection) and value.pages:
             owners[value.birth] = share
-    return sorted(found.values(), key=lambda share: (share.database, TYPES_SHOWN.index(share.type)))
+    return sorted(found.values(), key=lambda share: (share.database, TYPE_NAMES.index(share.type)))

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from balsadb.kv.names import Range, names_of
+from balsadb.kv.pages import TYPE_NAMES
 
 DATABASES: Final = 16
 """Databases have the numbers below."""
 
 Plain: TypeAlias = tuple[tuple[int, int, int], ...]
 """(generation, keys, pages) of each."""
+Kinds: TypeAlias = tuple[tuple[int, ...], ...]
+"""How many collections of each kind each has; nothing for a database without any."""
+
+_T = TypeVar("_T")
 
 
 def keys_among(records: int, databases: Plain) -> int:
@@ -18,16 +23,20 @@ def keys_among(records: int, databases: Plain) -> int:
     return records - sum(pages for _, _, pages in databases)
 
 
-def _with(row: list[int], database: int, value: int) -> list[int]:
+def _with(row: list[_T], database: int, value: _T) -> list[_T]:
     changed = row.copy()
     changed[database] = value
     return changed
 
 
+def _swapped(row: list[_T], one: int, other: int) -> list[_T]:
+    return _with(_with(row, one, row[other]), other, row[one])
+
+
 class Databases:
     """Part of the replicated state. A row is replaced and never changed, so a transaction shares them."""
 
-    __slots__ = ("births", "generations", "keys", "pages")
+    __slots__ = ("births", "generations", "keys", "kinds", "pages")
 
     def __init__(self) -> None:
         self.generations: list[int] = list(range(DATABASES))
@@ -37,13 +46,15 @@ class Databases:
         whether they are there, and the store of all records counts them."""
         self.pages: list[int] = [0] * DATABASES
         """How many pages the collections of each have."""
+        self.kinds: list[tuple[int, ...]] = [()] * DATABASES
+        """See `Kinds`. No reply to a command depends on it."""
         self.births: int = DATABASES
         """The last number that was given to a generation or to a collection with pages."""
 
     def take(self, other: Databases) -> None:
         """Be as another one is."""
         self.generations, self.keys = other.generations, other.keys
-        self.pages, self.births = other.pages, other.births
+        self.pages, self.kinds, self.births = other.pages, other.kinds, other.births
 
     def count_keys(self, database: int, count: int) -> None:
         """Note that a database has more keys than before, or fewer."""
@@ -53,6 +64,22 @@ class Databases:
     def count_pages(self, database: int, count: int) -> None:
         """Note that a database has more pages than before, or fewer."""
         self.pages = _with(self.pages, database, self.pages[database] + count)
+
+    def count_kind(self, database: int, kind: int, count: int) -> None:
+        """Note that a database has more collections of a kind than before, or fewer."""
+        counts = list(self.kinds[database]) or [0] * len(TYPE_NAMES)
+        counts[kind] = max(0, counts[kind] + count)
+        self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
+
+    def is_plain(self, database: int) -> bool:
+        """Tell whether no number here changes when a string is set in a database, whatever its key held."""
+        return not (self.generations[database] or self.pages[database] or self.kinds[database])
+
+    def by_type(self, records: int) -> dict[str, int]:
+        """Return how many keys of each type all have; `records` is the number of all records."""
+        counts = [sum(row[kind] for row in self.kinds if row) for kind in range(len(TYPE_NAMES))]
+        counts[0] = records - sum(self.pages) - sum(counts)
+        return dict(zip(TYPE_NAMES, counts, strict=True))
 
     def bear(self) -> int:
         """Return a number that nothing had before."""
@@ -82,14 +109,13 @@ class Databases:
         ranges = names_of(self.generations[database])
         self.generations = _with(self.generations, database, self.bear())
         self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)
+        self.kinds = _with(self.kinds, database, ())
         return ranges, count
 
     def swap(self, one: int, other: int) -> None:
         """Exchange two databases."""
-        self.generations, self.keys, self.pages = [
-            _with(_with(row, one, row[other]), other, row[one])
-            for row in (self.generations, self.keys, self.pages)
-        ]
+        self.generations, self.keys = _swapped(self.generations, one, other), _swapped(self.keys, one, other)
+        self.pages, self.kinds = _swapped(self.pages, one, other), _swapped(self.kinds, one, other)
 
     def clear(self) -> None:
         """Let all begin anew, the keys of database 0 under their own names."""
@@ -101,7 +127,7 @@ class Databases:
         """Return what `load` takes."""
         return tuple(zip(self.generations, self.keys, self.pages, strict=True))
 
-    def load(self, plain: Plain, births: int) -> None:
+    def load(self, plain: Plain, births: int, kinds: Kinds) -> None:
         """Be as `plain` says; empty stands for databases of which only the first was used."""
         self.take(Databases())
         if plain:
@@ -109,3 +135,4 @@ class Databases:
             self.keys = [row[1] for row in plain]
             self.pages = [row[2] for row in plain]
             self.births = births
+            self.kinds = list(kinds) or self.kinds

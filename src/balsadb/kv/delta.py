@@ -157,6 +157,7 @@ class DeltaStore(Records):
         """True when all keys were taken away since the newest checkpoint."""
         self._dropped: list[Range] = []
         """Names that were dropped since then."""
+        self._dropped_keys = 0
         self._clears = 0
         """How often that has happened since the newest written checkpoint. Meanwhile no look at the base is
         of use: memory is complete, and stays so."""
@@ -263,6 +264,7 @@ class DeltaStore(Records):
         unused records.
         """
         self._dropped += ranges
+        self._dropped_keys += count
         self._count -= count
 
     def remove(self, key: bytes) -> None:
@@ -285,7 +287,8 @@ class DeltaStore(Records):
         """Take all keys away: a mark, and a range deletion in the next checkpoint (rule S5)."""
         self.deadlines.clear()
         self._discard_all()
-        self._present.clear()
+        if not self.complete:  # or else no key has a mark
+            self._present.clear()
         self._changes, self._blind, self._leaving, self._read = {}, set(), {}, {}
         self._layer = Layer(self._changes)
         self._sifted = None
@@ -294,7 +297,7 @@ class DeltaStore(Records):
         self.forgotten += 1  # what is being read was there before
         self._clears += not self.cleared
         self.cleared = self.complete = self._unmarked = True
-        self._dropped = []
+        self._dropped, self._dropped_keys = [], 0
 
     def _discard_all(self) -> None:
         """Take all records out of memory. What they take is given back later."""
@@ -303,17 +306,20 @@ class DeltaStore(Records):
             discarded.add(group)
         if self._sifted is not None:
             discarded.add(self._sifted)
-        if self._resident_keys:  # an entry may hold thousands of FLUSHALLs
+        if self._resident_keys >= len(self._parts) == len(self._spare_parts):
+            discarded.add_all(self._parts, self._resident_keys)
+            self._parts, self._spare_parts = self._spare_parts, []
+        elif self._resident_keys:  # an entry may hold thousands of FLUSHALLs
             for place, part in enumerate(self._parts):
                 if part:
                     discarded.add(part)
-                    self._parts[place] = self._spare_parts.pop() if self._spare_parts else _new_part()
-            self._resident_keys = 0
+                    self._parts[place] = _new_part()
+        self._resident_keys = 0
 
     @property
     def changed_keys(self) -> int:
-        """Number of keys changed since the newest checkpoint."""
-        return len(self._changes)
+        """Number of records changed or dropped since the newest checkpoint."""
+        return len(self._changes) + self._dropped_keys
 
     @property
     def keys_about(self) -> int:
@@ -444,7 +450,7 @@ class DeltaStore(Records):
         checkpoint.layer, self._layer = self._layer, Layer(self._changes)
         checkpoint.held_bytes, self._held_bytes = self._held_bytes, 0
         self._frozen_held_bytes += checkpoint.held_bytes
-        self._dropped = []
+        self._dropped, self._dropped_keys = [], 0
         self._epoch += 1
         self.checkpoints.append(checkpoint)
         return checkpoint

@@ -30,6 +30,11 @@ class Discarded:
             self.groups.append(group)
             self.keys += len(group)
 
+    def add_all(self, groups: list[dict[bytes, Cell | None]], keys: int) -> None:
+        """Take groups that have `keys` records together, without a look at each."""
+        self.groups += groups
+        self.keys += keys
+
     def give_back(self, left: int) -> int:
         """Forget as many records as take the time of `left` strings; return what is left of that."""
         while self.groups and left > 0:

@@ -209,7 +209,7 @@ class Keyspace(RecordSpace):
         if (
             direct is not None
             and key < FIRST_OTHER
-            # Only a collection leaves pages behind that are to be dropped.
+            # Only a collection that is overwritten has to be counted off, with its pages.
             and (self._plain or (not self._prefix and not isinstance(direct.value(key), Collection)))
         ):
             observed = self.observed
@@ -238,12 +238,16 @@ class Keyspace(RecordSpace):
 
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
         """Set the record of a key, and give back what its former value takes besides."""
-        if not self._plain and (self.generation or self.databases.pages[self.database]):
+        if not self._plain and not self.databases.is_plain(self.database):
             former = self.records.value(name)
             if former is None:
                 self.databases.count_keys(self.database, 1)
             else:
                 self._release(former, value)
+                if isinstance(former, Collection):
+                    self.count_kind(former.kind, -1)
+        if isinstance(value, Collection):
+            self.count_kind(value.kind, 1)
         self.observed.note(name, self.position)
         self.records.write(name, value, self.index, self.position, deadline_ms)
 
@@ -333,8 +337,11 @@ class Keyspace(RecordSpace):
         """Take a key away by its name. The pages of a collection that has `moved` to another key stay."""
         self.records.remove(name)
         self.observed.note(name, self.position)
-        if not moved:
-            self._release(record[0])
+        value = record[0]
+        if isinstance(value, Collection):
+            self.count_kind(value.kind, -1)
+            if not moved:
+                self._release(value)
         self.databases.count_keys(self.database, -1)
         if len(record) == 4:
             self.records.hint(make_hint(record[3], name), False)

@@ -160,7 +160,7 @@ class StateMachine:
         self._space.index = bookkeeping.index
         self._space.history.begin(bookkeeping.index)
         self._space.choose_events(bookkeeping.events)
-        self._space.databases.load(bookkeeping.databases, bookkeeping.births)
+        self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)
         self._space.select(0)
         self.sessions = load_sessions(base, bookkeeping) if sessions is None else sessions
         self._space.sessions = self.sessions
@@ -190,6 +190,7 @@ class StateMachine:
                 scripts=self._space.scripts.plain(),
                 libraries=self._space.libraries.kept,
                 events=self._space.classes,
+                kinds=tuple(databases.kinds) if level else (),
             )
         )
         checkpoint.sessions = self.sessions.freeze()
@@ -240,6 +241,11 @@ class StateMachine:
         """The same for each database."""
         records, databases = self.store.keys_about, self._space.databases
         return tuple([databases.size(database, records) for database in range(DATABASES)])
+
+    @property
+    def keys_by_type(self) -> dict[str, int]:
+        """The same for each type."""
+        return self._space.databases.by_type(self.store.keys_about)
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in their order."""

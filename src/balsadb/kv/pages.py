@@ -37,6 +37,8 @@ LIST: Final = 2
 SET: Final = 3
 SORTED_SET: Final = 4
 STREAM: Final = 5
+TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream")
+"""What TYPE answers for each of these kinds, and at 0 for a value that is no collection."""
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []

@@ -63,14 +63,12 @@ class RecordSpace:
         self.generation = self.databases.generations[database]
         """What the names of its records begin with (`kv.names`)."""
         self._prefix = key_prefix(self.generation) if self.generation else b""
-        self._see_pages()
+        self._see_counts()
 
-    def _see_pages(self) -> None:
+    def _see_counts(self) -> None:
         # Whether a key may be set without a look at what it is: nothing but the number of all records
         # knows of it.
-        self._plain = (
-            self._direct is not None and not self.generation and not self.databases.pages[self.database]
-        )
+        self._plain = self._direct is not None and self.databases.is_plain(self.database)
 
     @property
     def is_plain(self) -> bool:
@@ -137,4 +135,9 @@ class RecordSpace:
     def count_pages(self, count: int) -> None:
         """Note that the database has more pages than before, or fewer."""
         self.databases.count_pages(self.database, count)
-        self._see_pages()
+        self._see_counts()
+
+    def count_kind(self, kind: int, count: int) -> None:
+        """Note that the database has more collections of a kind than before, or fewer."""
+        self.databases.count_kind(self.database, kind, count)
+        self._see_counts()

@@ -83,10 +83,11 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     users: bytes = b""
     """The users with their rights and the hashes of their passwords (`kv.users`)."""
     level: int = 0
-    """These four are as in the state's bookkeeping."""
+    """These five are as in the state's bookkeeping."""
     databases: tuple[tuple[int, int, int], ...] = ()
     births: int = 0
     libraries: tuple[Kept, ...] = ()
+    kinds: tuple[tuple[int, ...], ...] = ()
 
 
 _INFO_DECODER: Final = Decoder(BackupInfo)
@@ -150,6 +151,7 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
         databases=bookkeeping.databases,
         births=bookkeeping.births,
         libraries=bookkeeping.libraries,
+        kinds=bookkeeping.kinds,
     )
 
 

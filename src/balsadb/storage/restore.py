@@ -107,6 +107,7 @@ def _make(
         databases=info.databases,
         births=info.births,
         libraries=info.libraries,
+        kinds=info.kinds,
     )
     states = StateDirectory(files, f"{work}/group-0/state")
     files.make_directories(states.path)

@@ -94,9 +94,9 @@ MERGED_SLICE_US = 10_000
 MERGED_FAIRNESS = 10
 """RocksDB's own value: one in ten requests of the less urgent kind goes first."""
 
-MERGING_NICER = 5
+MERGING_NICER = 10
 """The threads that merge checkpoints are nicer than the event loop by this much: where all processors are
-busy they get a quarter of one instead of half. With 19 they got next to nothing and fell seconds behind."""
+busy they get a tenth of one instead of half. With 19 they got next to nothing and fell seconds behind."""
 
 COPIES_TRIED = 5
 """A copy fails when RocksDB merges the tables of a merging before all are linked, which takes it seconds."""

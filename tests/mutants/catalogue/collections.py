@@ -113,7 +113,7 @@ COLLECTIONS = (
         100,
         (
             "kv.machine:StateMachine.restore",
-            "self._space.databases.load(bookkeeping.databases, bookkeeping.births)",
+            "self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)",
             "pass",
         ),
         focus=TYPES,

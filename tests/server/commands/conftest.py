@@ -44,6 +44,13 @@ class FakeRegistry:
             self.may_give,
             node.wall_us,
         )
+        self.subscriptions = Subscriptions(lambda client, data: node.pushed.append(data))
+        self.tracking = Tracking(
+            lambda client, data: node.pushed.append(data),
+            lambda number: next((client for client in node.connections if client.id == number), None),
+            lambda client, key: True,
+            lambda wanted: None,
+        )
         self.uses = Uses()
         self.counts = CommandCounts()
         self.clients_max = 50
@@ -51,6 +58,15 @@ class FakeRegistry:
         self.hidden: set[bytes] = set()
         """Keys to which no client has the right."""
         self.pause = Pause(SimpleNamespace(now_ms=0))
+
+    def clients(self) -> Sequence[ClientState]:
+        return self._node.connections
+
+    def count_copies(self, client: int, argv: list[bytes]) -> Reply:
+        return 1
+
+    def unblock_client(self, client: int, refusal: Refusal | None) -> bool:
+        return False
 
     def may_give(self, client: ClientState, argv: list[bytes]) -> bool:
         return self.hidden.isdisjoint(argv)
@@ -92,13 +108,6 @@ class FakeNode:
         self.data: dict[bytes, bytes] = {}
         self.snapshots = 0
         self.pushed: list[bytes] = []
-        self.subscriptions = Subscriptions(lambda client, data: self.pushed.append(data))
-        self.tracking = Tracking(
-            lambda client, data: self.pushed.append(data),
-            lambda number: next((client for client in self.connections if client.id == number), None),
-            lambda client, key: True,
-            lambda wanted: None,
-        )
         self.settings = Settings()
         self.killed: list[int] = []
         self.registry = FakeRegistry(self)
@@ -130,15 +139,6 @@ class FakeNode:
 
     waiting = 0
     waited_keys = 0, 0
-
-    def count_copies(self, client: int, argv: list[bytes]) -> Reply:
-        return 1
-
-    def unblock(self, client: int, refusal: Refusal | None) -> bool:
-        return False
-
-    def clients(self) -> Sequence[ClientState]:
-        return self.connections
 
     def keys(self) -> Iterable[bytes]:
         return iter(self.data)

@@ -14,7 +14,7 @@ import subprocess
 import termios
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pytest
 import redis
@@ -29,8 +29,6 @@ from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.settings import Settings
-from balsadb.server.clients.subscriptions import Subscriptions
-from balsadb.server.clients.tracking import Tracking
 from installed import require
 from server.commands.conftest import FakeNode, FakeRegistry
 
@@ -47,8 +45,6 @@ class Server:
         self.port = 0
         self.connections: list[ClientState] = []
         self.transports: set[asyncio.Transport] = set()
-        self.subscriptions = Subscriptions(lambda *_: None)
-        self.tracking = Tracking(lambda *_: None, lambda number: None, lambda *_: True, lambda wanted: None)
         self.settings = Settings()
         self.registry = FakeRegistry(self)
         self.events = 0
@@ -73,9 +69,6 @@ class Server:
             keys=len(self.data),
             keys_by_database=(len(self.data),),
         )
-
-    def clients(self) -> Sequence[ClientState]:
-        return self.connections
 
     def keys(self) -> Iterator[bytes]:
         return iter(self.data)

@@ -6,19 +6,14 @@ from typing import Final
 
 from balsadb.kv.command import Command, Handler, Kind
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Value
+from balsadb.kv.pages import TYPE_NAMES, Collection, Value
 from balsadb.kv.refusals import NO_SUCH_KEY
 from balsadb.kv.reply import OK, Refusal, Reply, Status
 
-STRING_TYPE: Final = Status(b"string")
 NO_TYPE: Final = Status(b"none")
-TYPES: Final = {
-    HASH: Status(b"hash"),
-    LIST: Status(b"list"),
-    SET: Status(b"set"),
-    SORTED_SET: Status(b"zset"),
-    STREAM: Status(b"stream"),
-}
+TYPES: Final = [Status(name.encode()) for name in TYPE_NAMES]
+"""By kind."""
+STRING_TYPE: Final = TYPES[0]
 
 
 def delete(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -377,7 +377,7 @@ class ClientConnection(Client):
 
     def _begin_stuck(self) -> None:
         self.stuck_since_ms = self._registry.now_ms
-        self._registry.sweeper.look_after(self)
+        self._registry.sweeper.lively.add(self)
 
     def weigh(self) -> None:
         """Tell the registry how much memory this client takes, when that has changed."""

@@ -61,10 +61,6 @@ class Sweeper:
         """Close clients that are silent for as long, from now on; 0: none."""
         self.idle_ms_max = idle_ms_max
 
-    def look_after(self, connection: Client) -> None:
-        """Have the next sweep look at a client."""
-        self.lively.add(connection)
-
     def _sweep(self) -> None:
         if not self._to_sweep:
             clients = self.to_look_at()

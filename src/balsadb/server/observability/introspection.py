@@ -211,6 +211,7 @@ class Introspection:
         return {
             **node_facts(status),
             **self.figures(),
+            "keys_by_type": status.keys_by_type,
             "members": self._members(status),
             "change": change_facts(status.configuration),
             "leader_changes": [change._asdict() for change in self.leadership.changes],

@@ -193,6 +193,10 @@ class NodeCollector(Collector):
         for number, keys in enumerate(status.keys_by_database):
             by_database.add_metric([str(number)], keys)
         yield by_database
+        by_type = _family("type_keys", "Keys of each type, roughly.", "type")
+        for name, keys in status.keys_by_type.items():
+            by_type.add_metric([name], keys)
+        yield by_type
         yield _gauge("sessions", "Sessions of Clerks that are open.", len(replica.machine.sessions))
         yield _gauge("log_bytes", "Bytes of the log's entries on disk.", parts.wal.bytes)
         yield _gauge("newest_cut_bytes", "Bytes of the checkpoint written last.", checkpoints.newest_bytes)

@@ -18,18 +18,14 @@ from typing import Self
 
 from balsadb.address import parse_address
 from balsadb.errors import UsageError
-from balsadb.kv.reply import Refusal, Reply
 from balsadb.password_file import read_password_file
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
-from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.sentinel import MasterWatch
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.listener import Listener
 from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.settings import Settings
-from balsadb.server.clients.subscriptions import Subscriptions
-from balsadb.server.clients.tracking import Tracking
 from balsadb.server.config import ServeConfig
 from balsadb.server.observability.backups import Backups
 from balsadb.server.observability.event_log import event_log
@@ -412,6 +408,7 @@ class Node:
             keys=machine.keys_about,
             programs=machine.programs,
             keys_by_database=machine.keys_by_database,
+            keys_by_type=machine.keys_by_type,
             log_time_ms=machine.log_time_ms,
             alarms=machine.alarms,
             copies=self._admission.copies.found(self._clock.monotonic_ms()),
@@ -439,32 +436,10 @@ class Node:
         """Return for how long each other member was not known to be there."""
         return self._introspection.silent_ms()
 
-    def clients(self) -> Sequence[ClientState]:
-        """Return the open client connections."""
-        return self._registry.clients()
-
-    def unblock(self, client: int, refusal: Refusal | None) -> bool:
-        """End the wait of a client's command; tell whether it waited."""
-        return self._registry.unblock_client(client, refusal)
-
-    def count_copies(self, client: int, argv: list[bytes]) -> Reply:
-        """Answer a WAIT or WAITAOF of a client at once."""
-        return self._registry.count_copies(client, argv)
-
     @property
     def registry(self) -> ClientRegistry:
         """All client connections."""
         return self._registry
-
-    @property
-    def tracking(self) -> Tracking:
-        """What clients want to hear of keys."""
-        return self._registry.tracking
-
-    @property
-    def subscriptions(self) -> Subscriptions:
-        """The subscribers of all channels."""
-        return self._registry.subscriptions
 
     @property
     def events(self) -> int:

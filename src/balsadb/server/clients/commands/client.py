@@ -129,7 +129,7 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    chosen = view.clients()
+    chosen = view.registry.clients()
     if len(argv) > 2:
         filter_name = word(argv[2])
         if filter_name == b"TYPE" and len(argv) == 4:
@@ -153,13 +153,13 @@ def _type(client: ClientState) -> bytes:
 
 def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) == 3:
-        found = [other for other in view.clients() if other.address.encode() == argv[2]]
+        found = [other for other in view.registry.clients() if other.address.encode() == argv[2]]
         view.registry.kill(found, client)
         return OK if found else _NO_CLIENT
     if len(argv) % 2:
         return SYNTAX_ERROR
     skip_me, now_ms = True, view.wall_ms()
-    found = [*view.clients()]
+    found = [*view.registry.clients()]
     for name, value in zip(argv[2::2], argv[3::2], strict=True):
         option = word(name)
         if option == b"SKIPME" and word(value) in (b"YES", b"NO"):
@@ -254,7 +254,7 @@ def _unblock(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     mode = word(argv[3]) if len(argv) == 4 else b"TIMEOUT"
     if mode not in (b"TIMEOUT", b"ERROR") or len(argv) > 4:
         return Refusal(b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-    return int(view.unblock(number, _UNBLOCKED if mode == b"ERROR" else None))
+    return int(view.registry.unblock_client(number, _UNBLOCKED if mode == b"ERROR" else None))
 
 
 _UNBLOCKED: Final = Refusal(b"UNBLOCKED client unblocked via CLIENT UNBLOCK")

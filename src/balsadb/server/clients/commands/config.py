@@ -78,8 +78,8 @@ _LIVE: Final[AbstractMapping[bytes, _Live]] = {
     ),
     b"tracking-table-max-keys": _Live(
         TRACKED_KEYS,
-        lambda view: view.tracking.keys_max,
-        lambda view, value: view.tracking.limit(value),
+        lambda view: view.registry.tracking.keys_max,
+        lambda view, value: view.registry.tracking.limit(value),
     ),
 }
 _EVENTS: Final = b"notify-keyspace-events"

@@ -43,7 +43,7 @@ def echo(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def wait(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """WAIT and WAITAOF within a transaction, where nothing waits."""
-    return view.count_copies(client.id, argv)
+    return view.registry.count_copies(client.id, argv)
 
 
 def time(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

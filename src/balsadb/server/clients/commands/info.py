@@ -97,10 +97,10 @@ def _server(status: NodeStatus, view: NodeView) -> Fields:
 def _clients(status: NodeStatus, view: NodeView) -> Fields:
     waited, needed = view.waited_keys
     return [
-        ("connected_clients", len(view.clients())),
+        ("connected_clients", len(view.registry.clients())),
         ("maxclients", view.tallies()["maxclients"]),
         ("blocked_clients", view.waiting),
-        ("tracking_clients", view.tracking.clients),
+        ("tracking_clients", view.registry.tracking.clients),
         ("total_blocking_keys", waited),
         ("total_blocking_keys_on_nokey", needed),
     ]
@@ -184,9 +184,9 @@ def _statistics(status: NodeStatus, view: NodeView) -> Fields:
         ("total_commands_processed", status.commands_processed),
         *((name, tallies[name]) for name in _TALLIES),
         ("evicted_keys", 0),
-        ("tracking_total_keys", view.tracking.keys),
-        ("tracking_total_items", view.tracking.items),
-        ("tracking_total_prefixes", view.tracking.prefixes),
+        ("tracking_total_keys", view.registry.tracking.keys),
+        ("tracking_total_items", view.registry.tracking.items),
+        ("tracking_total_prefixes", view.registry.tracking.prefixes),
     ]
 
 

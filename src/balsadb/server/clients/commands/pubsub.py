@@ -17,11 +17,11 @@ from balsadb.server.clients.subscriptions import Kind
 def _subscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) < 2:
         return wrong_arity(argv[0])
-    return Several(view.subscriptions.subscribe(client, kind, argv[1:]))
+    return Several(view.registry.subscriptions.subscribe(client, kind, argv[1:]))
 
 
 def _unsubscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return Several(view.subscriptions.unsubscribe(client, kind, argv[1:]))
+    return Several(view.registry.subscriptions.unsubscribe(client, kind, argv[1:]))
 
 
 SUBSCRIBING: Final = {
@@ -35,15 +35,15 @@ SUBSCRIBING: Final = {
 
 
 def _channels(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return list(view.subscriptions.channels(kind, Glob(argv[2] if len(argv) > 2 else b"*")))
+    return list(view.registry.subscriptions.channels(kind, Glob(argv[2] if len(argv) > 2 else b"*")))
 
 
 def _listeners(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return [item for name in argv[2:] for item in (name, view.subscriptions.listeners(kind, name))]
+    return [item for name in argv[2:] for item in (name, view.registry.subscriptions.listeners(kind, name))]
 
 
 def _patterns(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return view.subscriptions.patterns
+    return view.registry.subscriptions.patterns
 
 
 PUBSUB: Final = Family(

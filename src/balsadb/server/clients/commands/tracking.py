@@ -66,7 +66,7 @@ class _Options:
         number = integer(text)
         if number is None:
             raise Refused(NOT_AN_INTEGER)
-        if not any(client.id == number for client in view.clients()):
+        if not any(client.id == number for client in view.registry.clients()):
             raise Refused(_NO_TARGET)
         self.redirect = number
 
@@ -108,7 +108,7 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         options = _Options(argv[3:], view)
         switch = word(argv[2])
         if switch == b"OFF":
-            view.tracking.end(client)
+            view.registry.tracking.end(client)
             return OK
         if switch != b"ON":
             return SYNTAX_ERROR
@@ -120,7 +120,7 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     interest = client.tracking = former or Interest(client)
     interest.mode, interest.redirect, interest.no_loop = mode, options.redirect, options.no_loop
     interest.broken = interest.caching = False
-    view.tracking.begin(interest, options.prefixes or ([b""] if mode is Mode.BCAST else []))
+    view.registry.tracking.begin(interest, options.prefixes or ([b""] if mode is Mode.BCAST else []))
     return OK
 
 

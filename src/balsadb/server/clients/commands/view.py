@@ -78,6 +78,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Keys in the database; a key that was overwritten lately without being read may count twice."""
     keys_by_database: tuple[int, ...] = ()
     """The same for each database."""
+    keys_by_type: Mapping[str, int] = {}
+    """The same for each type."""
     programs: tuple[int, int, int] = (0, 0, 0)
     """Scripts, libraries and functions that are known."""
     log_time_ms: Millis = 0
@@ -109,17 +111,25 @@ class IdleLimit(Protocol):
 
 
 class RegistryView(Protocol):
-    """What the commands of operators need of the `ClientRegistry`, which says what each of these is."""
+    """What the commands need of the `ClientRegistry`, which says what each of these is."""
 
     clients_max: int
     counts: CommandCounts
     monitors: Monitors
     pause: Pause
     slow_log: SlowLog
+    subscriptions: Subscriptions
+    tracking: Tracking
     uses: Uses
 
     @property
     def sweeper(self) -> IdleLimit: ...
+
+    def clients(self) -> Sequence[ClientState]: ...
+
+    def unblock_client(self, client: int, refusal: Refusal | None) -> bool: ...
+
+    def count_copies(self, client: int, argv: list[bytes]) -> Reply: ...
 
     def resume(self) -> None: ...
 
@@ -147,19 +157,6 @@ class NodeView(Protocol):
         """Return for how long each other member was not known to be there; None: not since the start."""
         ...
 
-    def clients(self) -> Sequence[ClientState]:
-        """Return the open client connections."""
-        ...
-
-    def unblock(self, client: int, refusal: Refusal | None) -> bool:
-        """End the wait of a client's command, with an error or as if its time were over; tell whether it
-        waited."""
-        ...
-
-    def count_copies(self, client: int, argv: list[bytes]) -> Reply:
-        """Answer a WAIT or WAITAOF of a client at once."""
-        ...
-
     @property
     def registry(self) -> RegistryView:
         """All connections of the node, and what operators want to know of them."""
@@ -171,16 +168,6 @@ class NodeView(Protocol):
 
     def tallies(self) -> Mapping[str, int]:
         """Return figures that INFO shows, by its names."""
-        ...
-
-    @property
-    def tracking(self) -> Tracking:
-        """What clients want to hear of keys."""
-        ...
-
-    @property
-    def subscriptions(self) -> Subscriptions:
-        """The subscribers of all channels."""
         ...
 
     @property

@@ -144,8 +144,10 @@ function doing(status) {
 function figures(status) {
   const waiting = Object.values(status.queues).reduce((sum, value) => sum + value, 0);
   const databases = status.keys_by_database.map((keys, number) => [`in database ${number}`, count(keys), keys]).filter((row) => row[2]);
+  const types = Object.entries(status.keys_by_type).map(([type, keys]) => [`of type ${type}`, count(keys), keys]).filter((row) => row[2]);
   const rows = [
-    ["Keys", count(status.keys)], ...(status.keys_by_database.slice(1).some((keys) => keys) ? databases : []), ["Sessions", count(status.sessions)], ["Client connections", count(status.connections)],
+    ["Keys", count(status.keys)], ...(status.keys_by_database.slice(1).some((keys) => keys) ? databases : []),
+    ...(status.keys_by_type.string < status.keys ? types : []), ["Sessions", count(status.sessions)], ["Client connections", count(status.connections)],
     ["Waiting requests and entries", count(waiting)], ["Log on disk", bytes(status.log_bytes)],
     ["State on disk", bytes(status.state_bytes)], ["Free on disk", bytes(status.disk_free_bytes)],
     ["Memory", bytes(status.memory_bytes)], ["Up for", span(status.uptime_ms)],
