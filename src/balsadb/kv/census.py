@@ -1,7 +1,7 @@
 """How many keys of which type there are, and what they take: counted on demand, by a look at every record.
 
-Nothing keeps the numbers of elements and bytes. A string is set without a look at what its key held before,
-and with one each SET would take longer.
+Nothing keeps the numbers of elements and bytes. That would take a look at the former value for each SET,
+which database 0 does without while it has only strings.
 """
 
 from __future__ import annotations

@@ -157,7 +157,8 @@ class DeltaStore(Records):
         """True when all keys were taken away since the newest checkpoint."""
         self._dropped: list[Range] = []
         """Names that were dropped since then."""
-        self._dropped_keys = 0
+        self.dropped_records = 0
+        """How many records were dropped or cleared away since then."""
         self._clears = 0
         """How often that has happened since the newest written checkpoint. Meanwhile no look at the base is
         of use: memory is complete, and stays so."""
@@ -264,7 +265,7 @@ class DeltaStore(Records):
         unused records.
         """
         self._dropped += ranges
-        self._dropped_keys += count
+        self.dropped_records += count
         self._count -= count
 
     def remove(self, key: bytes) -> None:
@@ -285,6 +286,7 @@ class DeltaStore(Records):
 
     def clear(self) -> None:
         """Take all keys away: a mark, and a range deletion in the next checkpoint (rule S5)."""
+        self.dropped_records += self._count
         self.deadlines.clear()
         self._discard_all()
         if not self.complete:  # or else no key has a mark
@@ -297,7 +299,7 @@ class DeltaStore(Records):
         self.forgotten += 1  # what is being read was there before
         self._clears += not self.cleared
         self.cleared = self.complete = self._unmarked = True
-        self._dropped, self._dropped_keys = [], 0
+        self._dropped = []
 
     def _discard_all(self) -> None:
         """Take all records out of memory. What they take is given back later."""
@@ -318,8 +320,8 @@ class DeltaStore(Records):
 
     @property
     def changed_keys(self) -> int:
-        """Number of records changed or dropped since the newest checkpoint."""
-        return len(self._changes) + self._dropped_keys
+        """Number of keys changed since the newest checkpoint."""
+        return len(self._changes)
 
     @property
     def keys_about(self) -> int:
@@ -450,7 +452,7 @@ class DeltaStore(Records):
         checkpoint.layer, self._layer = self._layer, Layer(self._changes)
         checkpoint.held_bytes, self._held_bytes = self._held_bytes, 0
         self._frozen_held_bytes += checkpoint.held_bytes
-        self._dropped, self._dropped_keys = [], 0
+        self._dropped, self.dropped_records = [], 0
         self._epoch += 1
         self.checkpoints.append(checkpoint)
         return checkpoint

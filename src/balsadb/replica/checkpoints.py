@@ -14,6 +14,8 @@ from balsadb.replica.limits import WRITE_BYTES, ReplicaOptions
 LOG_KEPT_MAX: Final = 4
 """While the state is sent, the log behind it may grow to about this many times `--snapshot-log-bytes`, of
 which `release_bytes` is half or a little less (rule C5)."""
+DROPPED_WEIGHT: Final = 16
+"""A dropped record counts as this many changed keys: it may be a page of 8 KiB."""
 
 
 class Checkpoints:
@@ -41,11 +43,18 @@ class Checkpoints:
         self._logged_bytes += WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
 
     @property
+    def urgent(self) -> bool:
+        """Tell whether a checkpoint is to be made even if no entry follows. Only a checkpoint gives the
+        space of dropped records back."""
+        dropped = self._machine.store.dropped_records
+        return self.wanted or DROPPED_WEIGHT * dropped >= self._options.checkpoint_keys_max
+
+    @property
     def due(self) -> bool:
         """Tell whether the next entry must wait for a checkpoint."""
         machine, options = self._machine, self._options
         return (
-            self.wanted
+            self.urgent
             or machine.store.cleared  # nothing is forgotten from memory until that is written
             or machine.changed_keys >= options.checkpoint_keys_max
             or machine.changed_bytes >= options.checkpoint_bytes_max

@@ -183,7 +183,7 @@ class Replica:
             or executor.handed
             or executor.due
             or self.requests.ripe
-            or self._checkpoints.wanted
+            or self._checkpoints.urgent
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
             or self._reads.waiting
@@ -501,7 +501,7 @@ class Replica:
             if executor.handed:
                 if not self._applying.waits:
                     executor.apply(effects, now_ms)
-            elif self._checkpoints.wanted:
+            elif self._checkpoints.urgent:
                 executor.freeze(effects)
             if machine.applied_index > before:  # reads may have been confirmed while entries had to wait
                 executor.due.extend(reads.runnable(machine.applied_index))
