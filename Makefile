@@ -120,7 +120,7 @@ test-native: $(NATIVE_READY)
 		tests/e2e/test_real_clients.py tests/e2e/test_failures.py tests/e2e/test_restarts.py \
 		tests/e2e/test_hostile_input.py tests/e2e/test_backup.py tests/e2e/test_users.py \
 		tests/e2e/test_tracking.py tests/e2e/test_key_tools.py tests/server/test_operators.py \
-		--deselect tests/server/test_operators.py::test_a_monitor_that_does_not_read_is_closed_and_holds_up_nobody
+		--deselect tests/server/test_operators.py::test_a_monitor_that_does_not_read_is_closed_and_holds_up_no_other_client
 	$(NATIVE)/bin/python -m pytest -q -m alone tests/e2e/test_hostile_input.py
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),300) $(if $(SEED),--seed $(SEED))
 

@@ -54,7 +54,7 @@ def test_every_error_that_the_source_can_send_is_in_the_table():
     assert missing == [], "add to docs/errors.md:\n" + "\n".join(missing)
 
 
-def test_the_table_has_no_error_that_nobody_sends():
+def test_the_table_has_no_error_that_the_code_never_sends():
     assert [text for text in ERRORS if text not in sent_errors()] == []
 
 

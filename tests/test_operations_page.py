@@ -81,7 +81,7 @@ def test_every_event_of_the_log_has_a_row_and_every_row_an_event():
     assert {name for row in rows for name in re.findall(r"`([a-z-]+)`", row)} == events_said()
 
 
-def test_nobody_writes_to_standard_error_beside_the_event_log():
+def test_no_server_module_but_the_event_log_writes_to_standard_error():
     for path in (SOURCE / "server").rglob("*.py"):
         if path.name != "event_log.py":
             assert "stderr" not in path.read_text(), path

@@ -35,7 +35,7 @@ def test_a_password_is_the_line_of_its_file(tmp_path, content, password):
 
 
 @pytest.mark.parametrize("mode", [0o604, 0o644, 0o444, 0o660, 0o602])
-def test_a_file_that_everybody_may_use_is_refused_with_the_remedy(tmp_path, mode):
+def test_a_world_readable_or_group_writable_file_is_refused_with_the_remedy(tmp_path, mode):
     path = password_file(tmp_path / "p", b"hunter2", mode)
     with pytest.raises(UsageError, match=f"mode {mode:04o}.*chmod 600") as refusal:
         read_password_file(path)

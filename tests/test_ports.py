@@ -14,5 +14,5 @@ def test_no_two_workers_draw_from_the_same_ports():
     assert min(map(len, shares)) > 1_000
 
 
-def test_who_is_alone_has_them_all():
+def test_a_run_without_workers_has_all_ports():
     assert _own_ports("") == _own_ports("master") == FREE_PORTS

@@ -36,7 +36,7 @@ def test_a_file_that_was_named_by_mistake_is_not_read_to_its_end(tmp_path):
         read_text("/", "--config")
 
 
-def test_a_library_gets_the_file_itself_or_a_copy_without_marks_that_nobody_else_can_read(tmp_path):
+def test_a_library_gets_the_file_itself_or_a_copy_without_marks_that_no_other_user_can_read(tmp_path):
     path = tmp_path / "key"
     path.write_text(TEXT, encoding="utf-8")
     with plain_file(str(path), "--key") as name:

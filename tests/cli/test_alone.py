@@ -55,7 +55,7 @@ def test_a_node_that_began_alone_keeps_the_address_by_which_others_know_it(tmp_p
 
 
 @pytest.mark.parametrize("name", OF_A_CLUSTER)
-def test_who_means_a_node_among_others_gets_no_database_of_its_own_for_a_slip(name):
+def test_an_option_of_a_cluster_turns_off_the_defaults_of_a_lone_node(name):
     assert complete({name: "db1:7001", "data_dir": None}) == {name: "db1:7001"}
 
 

@@ -16,7 +16,7 @@ from balsadb.errors import UsageError
 from balsadb.kv.table import lookup
 from balsadb.version import __version__
 
-NOBODY = "127.0.0.1:1"  # a port at which nothing listens
+NO_SERVER = "127.0.0.1:1"  # a port at which nothing listens
 
 
 @pytest.fixture(autouse=True)
@@ -140,7 +140,11 @@ def test_a_variable_means_the_same_to_all_commands_that_read_it():
         (("serve", "--config", "/nowhere.toml"), 2, "--config /nowhere.toml: No such file or directory"),
         (("backup",), 2, "Missing argument 'FILE'"),
         (("backup", "f", "--from", "x"), 2, "--from: 'x' is not an address"),
-        (("backup", "f", "--from", NOBODY), 1, "(127.0.0.1:1: connection refused); start one: balsadb serve"),
+        (
+            ("backup", "f", "--from", NO_SERVER),
+            1,
+            "(127.0.0.1:1: connection refused); start one: balsadb serve",
+        ),
         (("backup", "--verify", "/nowhere"), 1, "/nowhere: could not open: No such file or directory"),
         (("restore", "f", "--id", "1"), 2, "--data-dir and --cluster are missing; write --data-dir DIR --cl"),
         (("restore", "f", "--id", "4", "--data-dir", "d", "--cluster", "1=a:1"), 2, "does not name node 4"),
@@ -150,7 +154,7 @@ def test_a_variable_means_the_same_to_all_commands_that_read_it():
     ],
 )
 def test_failures_are_sentences_with_a_status(run, monkeypatch, arguments, status, sentence):
-    monkeypatch.setenv("BALSADB_SERVERS", NOBODY)
+    monkeypatch.setenv("BALSADB_SERVERS", NO_SERVER)
     got, out, err = run(*arguments)
     assert (got, out) == (status, "")
     assert sentence in err
@@ -233,7 +237,7 @@ def test_a_lost_majority_is_said_with_how_many_answer(run, server, arguments, st
     assert "balsadb demo" not in err
 
 
-def test_a_user_who_may_not_ask_how_the_servers_are_hears_why_his_command_failed(run, server, monkeypatch):
+def test_a_user_who_may_not_ask_how_the_servers_are_is_told_why_the_command_failed(run, server, monkeypatch):
     def answer(command):
         if command[0] == b"RAFT":
             return b"-NOPERM this user has no permissions to run the 'raft|status' command\r\n"
@@ -256,7 +260,7 @@ def test_status_shows_every_server_and_how_far_it_lags(run):
         FakeNode(1, role=b"leader", commit=9, applied=9) as leader,
         FakeNode(2, commit=7, applied=7) as follower,
     ):
-        status, out, _ = run("status", "--servers", f"{leader.server},{follower.server},{NOBODY}")
+        status, out, _ = run("status", "--servers", f"{leader.server},{follower.server},{NO_SERVER}")
         assert status == 0
         header, first, second, third = out.splitlines()
         assert header.split() == [
@@ -273,8 +277,10 @@ def test_status_shows_every_server_and_how_far_it_lags(run):
         ]
         assert first.split() == ["1", leader.server, "leader", "3", "1", "9", "9", "0", "0"]
         assert second.split() == ["2", follower.server, "follower", "3", "1", "7", "7", "2", "0"]
-        assert third.split() == ["?", NOBODY, "connection", "refused"]
-        status, out, _ = run("status", "--json", "--servers", f"{leader.server},{follower.server},{NOBODY}")
+        assert third.split() == ["?", NO_SERVER, "connection", "refused"]
+        status, out, _ = run(
+            "status", "--json", "--servers", f"{leader.server},{follower.server},{NO_SERVER}"
+        )
         rows = json.loads(out)["servers"]
         assert [row.get("id") for row in rows] == [1, 2, None]
         assert [row.get("lag") for row in rows] == [0, 2, None]
@@ -309,13 +315,13 @@ def test_a_cluster_that_is_looked_for_at_the_usual_ports_need_not_have_all_of_th
     with FakeNode(1, role=b"leader") as one:
         one.lists = {b"voters": [1]}
         told_of(one)
-        monkeypatch.setattr("balsadb.client.servers.DEFAULT_SERVERS", f"{one.server},{NOBODY}")
+        monkeypatch.setattr("balsadb.client.servers.DEFAULT_SERVERS", f"{one.server},{NO_SERVER}")
         status, out, _ = run("doctor")
         assert (status, "does not answer" in out) == (0, False)
-        assert NOBODY not in run("status")[1]
+        assert NO_SERVER not in run("status")[1]
         assert run("digest")[0] == 0
-        # Who names an address wants to hear of it.
-        assert NOBODY in run("status", "--servers", f"{one.server},{NOBODY}")[1]
+        # An address that the user has named is always reported.
+        assert NO_SERVER in run("status", "--servers", f"{one.server},{NO_SERVER}")[1]
 
 
 def test_doctor_says_that_nothing_is_wrong(run):
@@ -346,8 +352,8 @@ def test_doctor_says_what_is_wrong_and_what_to_do_and_how_bad_it_is(run):
         assert {server["id"] for server in answer["servers"]} == {1, 2, 3}
 
 
-def test_doctor_of_nobody_says_so_with_a_status_of_its_own(run):
-    status, out, _ = run("doctor", "--servers", NOBODY)
+def test_doctor_has_an_exit_status_of_its_own_when_no_server_answers(run):
+    status, out, _ = run("doctor", "--servers", NO_SERVER)
     assert status == 3
     assert out.startswith("broken: no server answers (127.0.0.1:1: connection refused)\n")
 
@@ -419,9 +425,9 @@ def test_digest_says_whether_all_are_equal(run):
 
 def test_digest_with_nothing_to_compare_is_a_failure(run):
     with FakeNode(1) as one:
-        status, out, _ = run("digest", "--servers", f"{one.server},{NOBODY}")
+        status, out, _ = run("digest", "--servers", f"{one.server},{NO_SERVER}")
         assert status == 1
-        assert f"  {NOBODY}  not compared: connection refused\n" in out
+        assert f"  {NO_SERVER}  not compared: connection refused\n" in out
 
 
 # ------------------------------------------------------------------ what it imports
@@ -457,8 +463,8 @@ def test_commands_on_files_import_no_network_parts(arguments, sparing):
 @pytest.mark.parametrize(
     ("arguments", "sparing"),
     [
-        (["get", "k", "--servers", NOBODY], {"aiohttp", "prometheus_client", "uvloop", "asyncio", "rich"}),
-        (["bench", "--spread", "--servers", NOBODY], {"aiohttp", "prometheus_client"}),
+        (["get", "k", "--servers", NO_SERVER], {"aiohttp", "prometheus_client", "uvloop", "asyncio", "rich"}),
+        (["bench", "--spread", "--servers", NO_SERVER], {"aiohttp", "prometheus_client"}),
     ],
 )
 def test_client_commands_import_no_server_parts(arguments, sparing):

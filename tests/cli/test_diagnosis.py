@@ -75,12 +75,12 @@ def test_nothing_is_wrong_with_three_nodes_that_are_well():
     assert diagnose([well(1), well(2), well(3)]) == []
 
 
-def test_nobody_answers():
+def test_no_server_answers():
     finding = only(diagnose([silent(1), silent(2, "timed out")]), Severity.BROKEN)
     assert finding.problem == "no server answers (db1:7001: connection refused; db2:7001: timed out)"
 
 
-def test_a_lost_majority_says_how_many_are_needed_and_whom_to_start():
+def test_a_lost_majority_says_how_many_are_needed_and_which_nodes_to_start():
     findings = diagnose([well(1, leader=0), silent(2), silent(3)])
     assert findings[0].severity is Severity.BROKEN
     assert findings[0].problem == "there is no leader: 1 of 3 voters answers, and 2 are needed"
@@ -131,7 +131,7 @@ def test_an_address_that_is_no_members():
     assert finding.remedy == "No member that the others know is there; check the address."
 
 
-def test_a_member_that_nobody_can_ask():
+def test_a_member_that_can_not_be_asked():
     findings = diagnose([well(1, voters=(1, 2, 4)), well(2, voters=(1, 2, 4))])
     assert only(findings, Severity.WARNING).problem.startswith("node 4 is a member and could not be asked")
 
@@ -174,7 +174,7 @@ def test_nodes_of_different_clusters_even_under_one_id():
     )
 
 
-def test_a_disk_on_which_nobody_can_lead():
+def test_a_disk_too_slow_for_a_leader():
     finding = only(diagnose([well(1), well(2), well(3, sync_p99_us=900_000)]), Severity.WARNING)
     assert finding.problem == "node 3's disk takes 900 ms for a sync; it can't lead"
 

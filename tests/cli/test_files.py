@@ -94,7 +94,7 @@ def test_a_failed_backup_leaves_nothing(run, tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_backup_into_a_directory_that_is_not_there_is_refused_before_anybody_is_asked(run, tmp_path):
+def test_a_backup_into_a_directory_that_is_not_there_is_refused_before_a_server_is_asked(run, tmp_path):
     status, out, err = run("backup", tmp_path / "none" / "new", "--from", "127.0.0.1:1")
     assert (status, out) == (2, "")
     assert err == f"balsadb: {tmp_path / 'none'} is not a directory; make it before the backup\n"

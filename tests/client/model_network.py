@@ -146,7 +146,7 @@ class World:
         if not answers:
             return
         if chance() < 0.15 * self.trouble:
-            self._cut(number)  # done, and nobody hears of it
+            self._cut(number)  # done, but the client gets no reply
             return
         data = b"".join(answers)
         cut = self.random.randrange(len(data) + 1)

@@ -149,7 +149,7 @@ def keep_silent(server: ScriptedServer, connection: socket.socket) -> None:
 
 
 def say(text: bytes) -> Act:
-    """Answer every command with this text, the questions who leads excepted."""
+    """Answer every command with this text, except requests for the leader's address."""
 
     def act(server: ScriptedServer, connection: socket.socket) -> None:
         parser = CommandParser()

@@ -59,7 +59,7 @@ def test_closing_ends_what_is_under_way():
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no uvloop")
 @pytest.mark.parametrize("rounds", range(8))
-def test_a_deadline_that_is_now_disturbs_nobody(rounds):
+def test_a_deadline_that_is_now_does_not_break_the_clerk(rounds):
     """For such a time uvloop gives a handle that does not tell it."""
     import uvloop
 

@@ -105,7 +105,7 @@ def test_a_call_connects_to_the_first_server_and_is_answered():
     assert play.core.finished() == []
 
 
-def test_nothing_is_connected_before_somebody_wants_something():
+def test_nothing_is_connected_before_the_first_call():
     assert Play().actions() == []
     assert Play().core.wake_at() is None
 
@@ -346,7 +346,7 @@ def test_an_answer_to_no_question_breaks_the_connection():
 # --------------------------------------------------------------------- deadlines
 
 
-def test_when_nobody_can_be_reached_the_error_says_where_and_why():
+def test_when_no_server_can_be_reached_the_error_says_where_and_why():
     play = Play([("127.0.0.1", 7001), ("127.0.0.1", 7002), ("127.0.0.1", 7003)])
     call = play.submit(timeout=1.0)
     while not call.done:
@@ -566,7 +566,7 @@ def test_each_call_has_its_own_deadline():
     assert late.done
 
 
-# --------------------------------------------------------------------- callers who leave, limits
+# --------------------------------------------------------------------- callers that leave, limits
 
 
 def test_a_call_abandoned_before_it_was_sent_is_never_sent():
@@ -657,7 +657,7 @@ def test_it_moves_to_the_leader_without_disturbing_what_is_under_way():
         b":5\r\n",
     ],
 )
-def test_any_other_answer_to_who_leads_changes_nothing(answer):
+def test_any_other_answer_about_the_leader_changes_nothing(answer):
     play = Play(prefer_leader=True)
     call = play.sent()
     play.reply(answer)
@@ -689,7 +689,7 @@ def test_the_connection_to_the_leader_takes_over_when_the_other_breaks_first():
     assert call.reply == b"v"
 
 
-def test_it_asks_who_leads_only_now_and_then_so_that_servers_who_disagree_do_not_make_it_jump():
+def test_it_asks_for_the_leader_only_now_and_then_so_that_servers_that_disagree_do_not_make_it_jump():
     play = Play(prefer_leader=True)
     play.sent()
     play.reply(b"+OK\r\n")  # the answer about the leader; the write's own follows

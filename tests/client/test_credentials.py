@@ -183,7 +183,7 @@ def test_a_write_that_may_have_happened_stays_unknown_when_it_is_shut_out_later(
     assert isinstance(call.error, OutcomeUnknown)
 
 
-def test_nobody_there_is_still_nobody_there():
+def test_unreachable_servers_are_reported_as_such_with_credentials_too():
     play = LoginPlay(fail_fast=True)
     call = play.submit()
     for _ in SERVERS:

@@ -256,7 +256,7 @@ def test_a_session_that_may_have_ended_while_nothing_was_asked_is_not_used():
     play.opened()
     play.sends()
     play.reply(b":1\r\n")
-    play.now += 60.0  # nobody called tick, as in a blocking Clerk between two calls
+    play.now += 60.0  # tick was not called, as in a blocking Clerk between two calls
     play.submit()
     assert play.sends() == [f"SESSION OPEN {NONCE.decode()} 60000"]
 

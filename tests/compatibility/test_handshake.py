@@ -1,4 +1,4 @@
-"""Rules 3 and 4 of docs/compatibility.md: who talks to whom, and what is read of another version's words."""
+"""Rules 3 and 4 of docs/compatibility.md: which versions connect, and how they read each other's messages."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ def test_every_selector_finds_the_pods():
     assert terms[0]["topologyKey"] == "kubernetes.io/hostname"
 
 
-def test_nodes_find_each_other_before_they_are_ready_and_clients_only_who_is():
+def test_nodes_find_each_other_before_they_are_ready_and_clients_find_only_ready_nodes():
     peers, clients = named("Service", "balsadb-peers")["spec"], named("Service")["spec"]
     assert SET["serviceName"] == "balsadb-peers"
     assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)

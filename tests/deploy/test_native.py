@@ -50,7 +50,7 @@ def test_a_checkout_runs_its_sources_and_an_installed_native_package_has_every_h
 
 @pytest.mark.parametrize("name", HOT)
 def test_a_generator_expression_goes_where_a_list_will_do(name):
-    """The compiler makes lists of them: who returned one, or kept it, would give no iterator."""
+    """The compiler makes lists of them: code that returned or kept one would have no iterator."""
     tree = ast.parse((SOURCE / name).read_text())
     for parent in ast.walk(tree):
         for child in ast.iter_child_nodes(parent):

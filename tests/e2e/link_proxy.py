@@ -27,7 +27,7 @@ class LinkProxy:
         self._flowing.set()
         self._server: asyncio.Server | None = None
         self._near: set[asyncio.StreamWriter] = set()
-        """Ends of connections towards those who dialled."""
+        """Ends of connections towards the nodes that dialled."""
         self._far: set[asyncio.StreamWriter] = set()
         """Ends of connections towards the target."""
         self.port = 0
@@ -67,7 +67,7 @@ class LinkProxy:
             self._far.add(there_writer)
             await asyncio.gather(self._pump(reader, there_writer), self._pump(there_reader, writer))
         except (OSError, asyncio.CancelledError):
-            pass  # nobody listens there, or the network closes; asyncio has nothing to add to either
+            pass  # nothing listens there, or the network closes; asyncio has nothing to add to either
         finally:
             self._near.discard(writer)
             writer.close()

@@ -5,7 +5,7 @@ event loop and its clock. A run has rounds. Each begins with a cluster in good h
 that clients succeed; then faults strike, up to three of them; then what can still serve must serve; then all
 is repaired.
 
-The seed decides which faults strike, whom, and for how long. When a message or a signal arrives is up to the
+The seed decides which faults hit which nodes for how long. When a message or a signal arrives is up to the
 machine, so a seed that failed once need not fail again: the report of a failure has all that was seen.
 """
 

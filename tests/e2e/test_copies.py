@@ -16,7 +16,7 @@ from real_redis import free_port
 
 
 @pytest.mark.parametrize("more_starts", [0, 5])
-def test_a_copy_of_a_node_is_sent_away_and_disturbs_nobody(cluster, tmp_path, more_starts):
+def test_a_copy_of_a_node_is_sent_away_and_does_not_disturb_the_cluster(cluster, tmp_path, more_starts):
     leader = cluster.wait_leader()
     node = cluster.nodes[leader % 3 + 1]
     cluster.stop(node.id)

@@ -86,7 +86,7 @@ def test_a_node_stops_in_time_though_pages_follow_it(cluster, opened):
     assert time.monotonic() - began < 5
 
 
-def test_the_page_asks_nobody_but_its_own_node(shared_cluster, opened):
+def test_the_page_sends_requests_only_to_its_own_node(shared_cluster, opened):
     node = shared_cluster.nodes[1]
     page = opened(node)
     expect(page.locator("#live")).to_have_text("live", timeout=SOON_MS)

@@ -58,12 +58,12 @@ def test_the_life_of_a_cluster_stands_in_the_logs_of_its_nodes_and_its_data_do_n
         assert [line["event"] for line in lines_of(new)][-1] == "stopped"
         third = cluster.wait_leader(other_than=second)
         other = next(node for node in cluster.running if node.id != third)
-        wait_until(lambda: said(other, "peer-lost", peer=second), 20, "nobody misses it")
+        wait_until(lambda: said(other, "peer-lost", peer=second), 20, "no peer-lost event")
         cluster.kill(third)
         wait_until(
             lambda: f"the connection to node {third} is gone" in reasons(other),
             20,
-            "nobody misses the leader",
+            "the loss of the leader is not reported",
         )
         cluster.start(second)
         cluster.start(third)
@@ -75,7 +75,7 @@ def test_the_life_of_a_cluster_stands_in_the_logs_of_its_nodes_and_its_data_do_n
             assert said(node, "members", voters=[1, 2, 3])
 
 
-def test_a_leader_that_hears_nobody_says_so(cluster):
+def test_a_leader_that_hears_no_follower_says_so(cluster):
     leader = cluster.wait_leader()
     others = [node for node in cluster.nodes if node != leader]
     for node in others:

@@ -1,6 +1,6 @@
 """Clerks against real nodes whose leader is killed and whose answers are cut off: every write happens once.
 
-`benchmarks/exactly_once.py` does the work; a run of a million operations is for a person who asks for it.
+`benchmarks/exactly_once.py` does the work; a run of a million operations is started by hand.
 """
 
 from __future__ import annotations

@@ -151,7 +151,7 @@ def test_a_leader_without_a_majority_acknowledges_and_reads_nothing(cuttable):
         connection.close()
 
 
-def test_a_single_cut_link_disturbs_nobody(cuttable):
+def test_a_single_cut_link_does_not_disturb_the_cluster(cuttable):
     cluster, links = cuttable
     leader = cluster.wait_leader()
     before = term(cluster, leader)

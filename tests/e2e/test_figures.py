@@ -45,7 +45,7 @@ def reasons(node) -> list[str]:
     return [change["reason"] for change in status(node)["leader_changes"]]
 
 
-def test_a_handover_is_told_as_one_by_both_who_took_part(cluster):
+def test_a_handover_is_reported_as_one_by_the_old_and_the_new_leader(cluster):
     old = cluster.wait_leader()
     new = next(node for node in cluster.nodes if node != old)
     with BlockingClerk(cluster.servers) as clerk:

@@ -98,7 +98,7 @@ def test_a_client_that_closes_its_sending_side_gets_its_replies(shared_cluster):
         assert receive_all(connection) == b"+OK\r\n$1\r\n1\r\n"
 
 
-def test_a_client_that_vanishes_in_the_middle_disturbs_nobody(shared_cluster):
+def test_a_client_that_vanishes_in_the_middle_does_not_disturb_other_clients(shared_cluster):
     address = parse_address(shared_cluster.servers[0])
     for _ in range(50):
         with socket.create_connection(address, 10) as connection:

@@ -148,7 +148,7 @@ def test_a_cluster_changes_all_its_members_under_load_and_clients_hardly_notice(
         _judge(cluster, life)
         assert max(life.gaps.values()) <= GAP_SECONDS_MAX, life.gaps
 
-        for node in (4, 5):  # a later start finds its peers by itself, whoever it joined through
+        for node in (4, 5):  # a later start finds its peers by itself, whichever node it joined through
             cluster.stop(node)
             cluster.start(node)
         cluster.wait_ready()
@@ -171,7 +171,7 @@ def _judge(cluster: LocalCluster, life: Life) -> None:
 
 
 @pytest.mark.timeout(120)
-def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_nobody(cluster):
+def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_no_client(cluster):
     leader = cluster.wait_leader()
     dead = next(node for node in cluster.nodes if node != leader)
     # Before that it can't tell its own cluster from another one that answers at the same addresses.
@@ -203,7 +203,7 @@ def test_a_wiped_directory_under_a_known_id_is_refused_and_does_no_harm(cluster)
     cluster.kill(4)
     shutil.rmtree(node.data_dir)
     cluster.start(4)
-    wait_until(lambda: "is not what this cluster knows" in node.log_path.read_text(), "nobody refuses it")
+    wait_until(lambda: "is not what this cluster knows" in node.log_path.read_text(), "no peer refuses it")
     with pytest.raises(ClientError, match="CLUSTERDOWN"):
         ask(parse_address(node.client_address), ["GET", "k"], 5.0)
     fifth = cluster.join(5, through=1)

@@ -105,7 +105,7 @@ def test_a_clerk_goes_on_while_one_node_after_the_other_moves(machines):
     asyncio.run(scenario())
 
 
-def test_names_that_have_no_address_yet_keep_nobody_from_starting(machines):
+def test_names_that_have_no_address_yet_keep_no_node_from_starting(machines):
     cluster = machines.cluster
     machines.settle(1, known=False)
     cluster.start()

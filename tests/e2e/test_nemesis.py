@@ -33,7 +33,7 @@ def test_clients_see_one_correct_copy_through_kills_pauses_and_cut_links(nodes, 
 
 
 BUGS = {
-    "a leader reads without asking anybody": ("depose the leader", "not linearizable"),
+    "a leader reads without asking a quorum": ("depose the leader", "not linearizable"),
     "a follower reads what it has": ("isolate one", "not linearizable"),
     "the boot counter is not raised": ("kill one", "event=stopped .*(own payload|an old copy was put back)"),
 }

@@ -1,4 +1,4 @@
-"""What the README shows, typed as it stands there by someone who has nothing yet, in a network of its own.
+"""What the README shows, typed as it stands there by a user with nothing installed, in a network of its own.
 
 So the ports are those of the README, whatever else runs here. `pip install balsadb` gets the wheel of this
 checkout, and the packages that it needs are those of this test: the network has no part in the time.
@@ -66,7 +66,7 @@ class Newcomer:
         return done.stdout
 
     def _inside(self, line: str) -> list[str]:
-        # Whoever enters the place stands at the root of its file system.
+        # A process that enters the place starts at the root of its file system.
         return self._place.inside("bash", "-c", f"cd '{self.home}' && {line}")
 
     def has_the_needed_packages(self) -> None:

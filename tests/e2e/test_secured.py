@@ -300,7 +300,7 @@ OPEN = {
 
 
 @pytest.mark.parametrize("port", OPEN)
-def test_a_node_that_everybody_could_reach_does_not_start(tmp_path, port):
+def test_a_node_with_an_unprotected_public_port_does_not_start(tmp_path, port):
     words, sentence = OPEN[port]
     where = [word.format(7999, 8999) for word in words]
     cluster = ["--cluster", "1=127.0.0.1:8999", "--id", "1", "--data-dir", str(tmp_path / "data")]

@@ -122,7 +122,7 @@ def test_a_follower_that_was_away_too_long_comes_back_by_a_snapshot_while_writes
     committed = facts(others[0])["raft_commit_index"]
     cluster.start(away.id)
     cluster.wait_ready()
-    # Who restarts one node after the other takes the next one now.
+    # A rolling restart would go on to the next node now.
     assert facts(away)["raft_applied_index"] >= committed
     assert "event=state-installed" in away.log_tail()
     assert facts(away)["raft_first_index"] > last + 1

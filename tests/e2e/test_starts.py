@@ -1,4 +1,4 @@
-"""Who may start, on what data, and what it says when it may not (rule W5)."""
+"""Which node may start, on what data, and what it says when it may not (rule W5)."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from fuzz.kit import SEPARATOR, Target
 MEMBERS = (1, 2)
 PAYLOADS_MAX = 6
 _FIVE = b"\x95"
-"""Begins an array of five: a batch that says who asks."""
+"""Begins an array of five: a batch that names the users of its commands."""
 
 
 def target(data: bytes) -> str:

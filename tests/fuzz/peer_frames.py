@@ -2,7 +2,7 @@
 
 The first byte of an input chooses what the decoder waits for, and whether what follows is a raw stream or
 bodies that are put into frames with a right checksum: a fuzzer that had to guess checksums would never get
-behind them, and who knows the protocol does not guess.
+behind them, and a sender that knows the protocol need not guess.
 """
 
 from __future__ import annotations

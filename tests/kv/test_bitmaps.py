@@ -62,7 +62,7 @@ def test_bitfield_makes_room_for_what_it_then_refuses_to_write(fed):
     assert fed.read("STRLEN b") == 3
 
 
-def test_a_bit_that_is_set_already_is_no_change_for_those_who_watch(fed):
+def test_a_bit_that_is_set_already_is_no_change_for_watching_clients(fed):
     fed.do("SETBIT b 7 1")
     before = fed.machine.read([b"RAFT.VERSIONS", b"b"])
     assert fed.do("SETBIT b 7 1") == 1

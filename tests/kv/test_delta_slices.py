@@ -99,7 +99,7 @@ def test_keys_that_were_looked_up_elsewhere_are_counted_once():
     assert checkpoint.bookkeeping.keys == len(store) == KEYS
 
 
-def test_keys_that_somebody_has_counted_meanwhile_are_not_counted_again():
+def test_keys_that_were_counted_meanwhile_are_not_counted_again():
     store, checkpoint, base = overwritten_blindly()
     keys = store.uncounted(checkpoint)
     present = base.count_present(keys)
@@ -210,7 +210,7 @@ def test_a_thousand_times_nothing_leaves_nothing_behind():
     assert len(store.discarded.groups) == 2
 
 
-def test_who_takes_all_keys_away_again_and_again_has_to_wait_for_memory(monkeypatch):
+def test_repeated_clearing_of_all_keys_has_to_wait_for_memory(monkeypatch):
     monkeypatch.setattr(delta, "CHANGES_ABOUT", 100)
     store = DeltaStore(MemoryBase(), 0, 0)
     for turn in range(1, 4):

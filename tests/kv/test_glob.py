@@ -38,7 +38,7 @@ def test_a_prefix_is_the_text_before_the_first_special_character():
     ]  # fmt: skip
 
 
-def test_hostile_patterns_take_no_time_that_anybody_notices():
+def test_hostile_patterns_take_no_noticeable_time():
     """Bad input 36."""
     key = b"a" * 10_000
     for pattern in (

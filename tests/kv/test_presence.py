@@ -20,7 +20,7 @@ def test_what_was_added_is_there_and_nothing_else():
     assert not any(key in presence for key in keys(1000, start=1000))
 
 
-def test_whoever_adds_a_key_hears_whether_it_was_known():
+def test_adding_a_key_returns_whether_it_was_known():
     presence = Presence(1 << 20)
     assert [presence.add(b"key"), presence.add(b"key"), presence.add(b"other")] == [False, True, False]
 

@@ -265,7 +265,7 @@ class TestOnce:
         id = timed.open()
         assert timed.do(f"ONCE {id} 1 1 {inner}") == "-ERR Command not allowed inside ONCE"
         timed.do("SET k v")
-        assert timed.read("GET k") == b"v"  # in the database where everybody is
+        assert timed.read("GET k") == b"v"  # in the default database
 
     def test_exec_without_a_multi_is_refused(self, timed):
         id = timed.open()
@@ -344,7 +344,7 @@ class TestExpiry:
         assert timed.batch(f"SESSION KEEPALIVE {b}", f"ONCE {a} 2 1 INCR k") == ["+OK", 2]
         assert len(timed.machine.sessions) == 2
 
-    def test_who_is_heard_again_after_another_one_was_opened_ends_after_it(self, timed):
+    def test_a_session_renewed_after_another_one_was_opened_ends_after_it(self, timed):
         a = timed.open("a")
         timed.do(f"SESSION KEEPALIVE {a}")
         timed.now_ms += 1_000

@@ -44,7 +44,7 @@ def test_a_user_takes_no_more_sessions_than_are_left_for_the_others(ruled, monke
     assert ruled.run(f"SESSION OPEN c {TTL}", "carol").startswith("-TRYAGAIN there are too many sessions")
 
 
-def test_everybody_may_have_one_session_as_long_as_there_is_room_at_all(ruled, monkeypatch):
+def test_every_user_may_have_one_session_as_long_as_there_is_room_at_all(ruled, monkeypatch):
     monkeypatch.setattr("balsadb.kv.sessions.SESSIONS_MAX", 40)
     assert open_all(ruled, "default", 35) == 35
     assert open_all(ruled, "alice") == open_all(ruled, "bob") == 1
@@ -70,7 +70,7 @@ def test_a_user_takes_no_more_memory_for_answers_than_is_left_for_the_others(rul
         assert ruled.run(f"ONCE {ids['default']} {number} 1 GET large", "default") == b"x" * 10_000
         assert ruled.run(f"ONCE {ids['default']} {number} 1 GET large", "default") == b"x" * 10_000, "is kept"
     assert ruled.run(f"ONCE {ids['alice']} 1 1 SET a 1") == "+OK", "what ran is answered as ever"
-    assert ruled.run(f"ONCE {ids['alice']} 150 150 SET a 1") == "+OK", "and who acknowledges goes on"
+    assert ruled.run(f"ONCE {ids['alice']} 150 150 SET a 1") == "+OK", "a client that acknowledges goes on"
 
 
 @pytest.mark.parametrize("again", [False, True])

@@ -120,7 +120,7 @@ def test_a_consumer_that_gets_nothing_changes_nothing_for_watchers(fed):
     assert fed.read("RAFT.VERSIONS s") == before
 
 
-def test_xinfo_full_tells_what_is_pending_with_whom(fed):
+def test_xinfo_full_tells_what_is_pending_for_which_consumer(fed):
     fill(fed, "s", 3)
     fed.do("XGROUP CREATE s g 0")
     fed.do("XREADGROUP GROUP g bob COUNT 1 STREAMS s >")

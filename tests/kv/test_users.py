@@ -1,4 +1,4 @@
-"""Users and rights as replicated state: who asks is in the log, and the state there decides (rule S7)."""
+"""Users and rights as replicated state: the log names the user, and the state there decides (rule S7)."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ def test_once_does_not_lend_rights(ruled):
 @pytest.mark.parametrize("change", ["-get -incr -mget", "resetkeys"])
 @pytest.mark.parametrize("once", ["ONCE", "once", "OnCe"])
 def test_what_ran_once_is_done_though_the_right_is_gone_and_tells_nothing_more(ruled, change, once):
-    """Who lost the answer must not hear that nothing was done, nor see what it may not see any more."""
+    """After a lost answer a client must not be told that nothing was done, nor see what is now forbidden."""
     ruled.set_user("alice", "on +session +once +incr +set +get +mget ~a*")
     id = ruled.run("SESSION OPEN n 1000000").decode()
     commands = ["SET a 7", "INCR a", "GET a", "GET ab", "MGET a ab"]
@@ -193,13 +193,13 @@ def test_a_payload_that_is_late_uses_no_right_that_was_taken_away(ruled):
 
 
 @pytest.mark.parametrize("end", ["off", "reset"])
-def test_who_is_switched_off_may_do_nothing(ruled, end):
+def test_a_user_who_is_switched_off_may_do_nothing(ruled, end):
     ruled.set_user("alice", "on +@all ~*")
     ruled.set_user("alice", end)
     assert ruled.run("SET a 1") == ruled.read_as("GET a") == GONE
 
 
-def test_who_is_deleted_and_made_again_is_somebody_else(ruled):
+def test_a_user_who_is_deleted_and_made_again_is_a_different_user(ruled):
     ruled.set_user("alice", "on +@all ~*")
     former = ruled.who("alice")
     assert ruled.run("ACL.DELUSER alice nobody", "default") == 1

@@ -122,7 +122,7 @@ def test_rights_to_every_command_are_those_of_redis(redis, name):
         assert ours.ask([[b"ACL.SETUSER", b"salt", b"alice", *words]], []) == [Status(b"OK")], words
         argv = some_words(draw, name)
         if name == b"PFMERGE" and len(argv) == 2:
-            continue  # Redis takes its only key for none, and lets anybody write it
+            continue  # Redis takes its only key for none, and lets any user write it
         theirs = parse(redis.ask([[b"ACL", b"DRYRUN", b"alice", *argv]]))
         mine = ours.machine.read([b"ACL.DRYRUN", b"alice", *argv])
         if not isinstance(mine, Refusal) and not isinstance(theirs, Exception):

@@ -25,7 +25,7 @@ CLEAN_SEEDS = 30
 def pool():
     """A process for every processor, and one more because some hunts wait for clocks.
 
-    A bug is planted in one of them and disturbs nobody else.
+    A bug is planted in one of them and does not affect the others.
     """
     processes = (os.cpu_count() or 1) + 1
     with ProcessPoolExecutor(processes, multiprocessing.get_context("spawn")) as pool:

@@ -17,7 +17,7 @@ class SnapshotDisk(Disk):
     """A log that begins behind `base`, and the state beside it.
 
     The entries that a state includes stand for it. They are kept in `entries` too, so that an entry is
-    always found at its index; but nobody is given one at or below `base`.
+    always found at its index; but no caller is given one at or below `base`.
     """
 
     def __init__(self, entries: Sequence[Entry] = (), hard_state: HardState | None = None) -> None:

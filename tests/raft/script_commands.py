@@ -2,7 +2,7 @@
 
 Setting the stage
     nodes N [voters=1,2] [learners=4,5] [tail=N] [OPTION=VALUE ...]
-                            nodes 1..N with empty logs; voters are those named, or all who are not learners;
+                            nodes 1..N with empty logs; voters are those named, or all that are not learners;
                             tail says how many entries a restarted node finds in its memory; OPTION is a
                             field of `balsadb.raft.node.Options`
     log N [terms=1,1,4] [term=T] [vote=N] [commit=I]
@@ -11,7 +11,7 @@ Setting the stage
 Time and processes
     tick N [COUNT]          ticks pass for node N (N may be 1,2,3); nothing is delivered
     campaign N              ticks pass for node N until it asks for votes
-    elect N                 let node N win an election and tell everybody; only the outcome is written down
+    elect N                 let node N win an election and tell all nodes; only the outcome is written down
     lost N PEER / up N PEER node N notices that its connection to PEER closed / is open again
     crash N [kept]          node N dies; `kept`: the write it was at is on its disk all the same
     start N                 it comes back with what its disk holds

@@ -2,7 +2,7 @@
 
 Messages wait until the script delivers or drops them. Disks and state machines are prompt unless the script
 makes them slow. Timeouts are not random: node n times out after `election_ticks` + n ticks, and waits
-n ticks where a short random delay belongs. So a script can foresee who moves when.
+n ticks where a short random delay belongs. So a script can foresee which node moves when.
 """
 
 from __future__ import annotations

@@ -155,7 +155,7 @@ def hard_state_text(state: HardState) -> str:
 
 
 def role_text(server: Server) -> str:
-    """Say what a node is, in which term, whom it follows and whom it voted for."""
+    """Say what a node is, in which term, which leader it follows and which node it voted for."""
     core = server.up.core
     state = core.state
     text = f"{server.id} {state.role.value} t{core.term}"

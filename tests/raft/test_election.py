@@ -1,4 +1,4 @@
-"""Elections: the fast fail-over (rule M3) and who must not take part (rules M1, W5)."""
+"""Elections: the fast fail-over (rule M3) and which nodes must not take part (rules M1, W5)."""
 
 import pytest
 from raft_cluster import FAST, Cluster
@@ -69,7 +69,7 @@ def test_a_survivor_that_notices_late_only_delays_the_fail_over():
 
 
 def test_a_refused_pre_vote_is_repeated_until_the_other_survivor_notices_too():
-    """Rule M3. The other one is behind and can't lead itself, so all depends on who was refused."""
+    """Rule M3. The other one is behind and can't lead itself, so all depends on the refused node."""
     cluster = Cluster(3, options=SERVER)
     cluster.elect(1)
     cluster.tick(SERVER.heartbeat_ticks)

@@ -141,7 +141,7 @@ def test_rule_m2_a_change_that_was_made_for_another_configuration_does_nothing()
     assert cluster.node(1).last_index == last
 
 
-def test_a_node_that_knows_no_leader_asks_nobody():
+def test_a_node_that_knows_no_leader_sends_no_request_for_a_change():
     cluster = cluster_of(3)
     assert not cluster.node(2).request_change(1, fingerprint(THREE), [member(4)])
 
@@ -179,7 +179,7 @@ def test_a_voter_that_a_new_leader_has_not_heard_yet_does_not_count_as_alive():
     assert "node 1 can't be heard" in reason
 
 
-def test_a_leader_that_leaves_hands_over_to_one_who_stays():
+def test_a_leader_that_leaves_hands_over_to_a_node_that_stays():
     five = Configuration(voters=(1, 2, 3, 4, 5), members=tuple(map(member, range(1, 6))))
     cluster = cluster_of(5, five)
     cluster.elect(1)

@@ -83,7 +83,7 @@ def test_5_2_a_leader_sends_heartbeats_to_all_followers():
     assert sorted(m.target for m in cluster.sent if isinstance(m, Heartbeat)) == [2, 3]
 
 
-def test_5_2_a_follower_that_hears_nobody_begins_an_election_with_a_vote_for_itself():
+def test_5_2_a_follower_that_hears_no_leader_begins_an_election_with_a_vote_for_itself():
     cluster = Cluster(3)
     cluster.lose = lambda m: isinstance(m, VoteResponse) and not m.pre
     assert cluster.await_role(1, Role.CANDIDATE).term == 1
@@ -481,7 +481,7 @@ def test_6_4_a_new_leader_serves_reads_only_at_or_after_its_first_entry():
 # ------------------------------------------------------------ thesis 9.6: pre-vote
 
 
-def test_9_6_an_isolated_server_does_not_raise_its_term_and_disturbs_nobody_on_return():
+def test_9_6_an_isolated_server_keeps_its_term_and_deposes_no_leader_on_return():
     cluster = Cluster(3)
     leader = cluster.elect(1)
     cluster.isolate(3)

@@ -58,7 +58,7 @@ def test_figure_3_state_machine_safety_another_entry_at_an_applied_index_is_noti
 
 
 @pytest.mark.parametrize("candidate", [2, 3, 4, 5])
-def test_5_4_3_only_who_has_every_committed_entry_is_elected(candidate):
+def test_5_4_3_only_a_server_with_every_committed_entry_is_elected(candidate):
     cluster = Cluster(5)
     cluster.elect(1)
     cluster.lose = lambda m: isinstance(m, Append) and m.target in (4, 5)
@@ -117,7 +117,7 @@ def test_5_6_safety_does_not_depend_on_timing_and_availability_does(seed):
     assert min(cluster.commits().values()) > 0
 
 
-def test_5_6_a_server_whose_clock_runs_ten_times_too_fast_harms_nobody():
+def test_5_6_a_server_whose_clock_runs_ten_times_too_fast_does_not_disturb_the_cluster():
     cluster = Cluster(3)
     cluster.elect(1)
     for _ in range(10 * FAST.election_ticks):
@@ -168,7 +168,7 @@ def test_6_a_server_of_either_configuration_may_lead(candidate):
     assert cluster.elect(candidate).term == 2
 
 
-def test_6_without_a_majority_of_the_new_configuration_nobody_is_elected():
+def test_6_without_a_majority_of_the_new_configuration_no_leader_is_elected():
     cluster, _ = joint()
     for node in (1, 4, 5):
         cluster.crash(node)
@@ -186,7 +186,7 @@ def test_6_a_leader_outside_of_the_new_configuration_does_not_count_itself():
     assert (leader.role, leader.commit_index) == (Role.LEADER, 2), "3 is one of three; 1 is none"
 
 
-def test_6_a_server_that_hears_a_leader_lets_nobody_depose_it():
+def test_6_a_server_that_hears_a_leader_lets_no_candidate_depose_it():
     cluster = Cluster(3)
     cluster.elect(1)
     for pre in (True, False):

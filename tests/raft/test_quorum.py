@@ -28,7 +28,7 @@ def naive_agreed_number(halves, numbers):
     for number in range(20, -1, -1):
         if naive_is_quorum(halves, [node for node in range(1, 8) if numbers.get(node, 0) >= number]):
             return number
-    raise AssertionError("everybody has reached 0")
+    raise AssertionError("every node has reached 0")
 
 
 @given(halves, numbers)

@@ -59,7 +59,7 @@ def test_the_window_is_bounded_by_count_and_heartbeats_pass_it():
         cluster.propose(1)
         cluster.settle()
     assert len(appends_to(cluster, 2)) == 2
-    assert len(appends_to(cluster, 3)) == 6, "a slow follower slows nobody else"
+    assert len(appends_to(cluster, 3)) == 6, "a slow follower does not slow the other one"
     cluster.read(1)
     cluster.settle()
     assert [m for m in cluster.sent if isinstance(m, Heartbeat) and m.target == 2]
@@ -277,7 +277,7 @@ def test_rule_m2_one_configuration_change_at_a_time_after_the_first_own_commit()
     assert cluster.node(3).configuration.cluster_id == b"c" * 16
 
 
-def test_a_change_that_could_split_the_quorum_stops_the_one_who_asks_for_it():
+def test_a_change_that_could_split_the_quorum_stops_the_node_that_proposes_it():
     cluster = led()
     bad = encode_configuration(Configuration(voters=(1, 4, 5)))
     with pytest.raises(InvariantError, match="in one step"):
@@ -293,7 +293,7 @@ def test_a_change_that_could_split_the_quorum_stops_the_one_who_asks_for_it():
         Append(1, 2, 1, 1, 1, 0, 0, (encode_entry(1, 2, 0, EntryKind.MEMBERSHIP, b"").encoded,)),
         Append(1, 3, 1, 1, 1, 0, 0),
     ],
-    ids=["not an entry", "another index", "a term to come", "no configuration", "for somebody else"],
+    ids=["not an entry", "another index", "a term to come", "no configuration", "for another node"],
 )
 def test_a_malformed_append_is_refused_and_leaves_no_trace(message):
     cluster = led()

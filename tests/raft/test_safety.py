@@ -75,9 +75,7 @@ class Chaos:
     def tick(self) -> None:
         self.cluster.wall_ms += 10
         for server in self.cluster.running():
-            if (
-                server.id not in self.paused and self.random.random() < 0.8
-            ):  # nobody's clock runs like another's
+            if server.id not in self.paused and self.random.random() < 0.8:  # no two clocks run alike
                 server.up.tick(self.cluster.wall(server.id))
                 self.cluster.check(server)
 

@@ -115,7 +115,7 @@ def test_11_a_leader_in_the_minority_acknowledges_nothing_and_steps_down():
     assert leader.commit_index == 3
 
 
-def test_12_a_leader_that_hears_nobody_is_replaced():
+def test_12_a_leader_that_hears_no_follower_is_replaced():
     cluster = Cluster(3)
     cluster.elect(1)
     cluster.cut(2, 1, both=False)
@@ -124,7 +124,7 @@ def test_12_a_leader_that_hears_nobody_is_replaced():
     assert cluster.leader().id in (2, 3)
 
 
-def test_12_a_follower_that_nobody_hears_disturbs_nobody():
+def test_12_a_follower_that_no_node_hears_does_not_disturb_the_cluster():
     cluster = Cluster(3)
     cluster.elect(1)
     cluster.cut(3, 1, both=False)
@@ -146,7 +146,7 @@ def test_12_one_cut_link_causes_no_election():
 def test_13_a_ring_of_majorities_makes_progress_without_split_brain():
     cluster = Cluster(5)
     cluster.elect(1)
-    for node in range(1, 6):  # everybody hears only its two neighbours
+    for node in range(1, 6):  # each node hears only its two neighbours
         cluster.cut(node, (node + 1) % 5 + 1)
     cluster.tick(10 * FAST.election_ticks)
     cluster.await_leader()

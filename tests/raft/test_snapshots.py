@@ -1,4 +1,4 @@
-"""Compaction and installed states: who needs one, what becomes of the log, what is promised (rules C2-C5)."""
+"""Compaction and installed states: when one is needed, effects on the log, guarantees (rules C2-C5)."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def until_wanted(cluster, node_id: int = 1) -> None:
     raise AssertionError("no state is wanted")
 
 
-# ------------------------------------------------------------------- who needs a state
+# ------------------------------------------------------------ which node needs a state
 
 
 def test_a_follower_is_sent_the_state_when_it_refuses_at_the_base_and_not_before():
@@ -318,7 +318,7 @@ def test_a_candidate_does_not_begin_an_install():
     assert not cluster.node(3).begin_restore(1000)
 
 
-def test_nobody_campaigns_while_the_state_is_replaced():
+def test_a_node_does_not_campaign_while_its_state_is_replaced():
     """What it would lead with is not what it will have."""
     cluster = SnapshotCluster(3)
     cluster.isolate(3)
@@ -440,7 +440,7 @@ def test_a_configuration_behind_a_state_whose_log_is_kept_stays_in_force():
 @pytest.mark.parametrize("behind", [(), (WITHOUT_IT,)])
 def test_a_node_that_had_lost_its_state_acts_by_the_configuration_inside_the_one_it_gets(behind):
     """The entry that brought it is compacted, so its log says nothing of it. A node that went on by the
-    initial members could be elected, and commit, by voters who were removed long ago."""
+    initial members could be elected, and commit, by voters that were removed long ago."""
     later = tuple(membership(1, index, new) for index, new in enumerate(behind, start=9))
     terms, last = ((6, 1),), 8 + len(later)
     recovered = Recovered(HardState(1, 0, last), 7, last, terms, memberships=later)

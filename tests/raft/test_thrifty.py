@@ -42,7 +42,7 @@ def cluster():
     return cluster
 
 
-def test_who_was_not_needed_in_the_race_is_spared(cluster):
+def test_a_follower_that_was_not_needed_in_the_race_is_spared(cluster):
     cluster.propose(1)
     cluster.settle()
     assert len(sent_to(cluster, 2)) == 1
@@ -97,7 +97,7 @@ def test_a_read_finds_another_follower_too_when_one_is_silent(cluster):
     assert context in [read for read, _ in cluster.servers[1].reads]
 
 
-def test_who_is_faster_now_is_found_with_each_heartbeat(cluster):
+def test_the_faster_follower_is_found_anew_with_each_heartbeat(cluster):
     cluster.slow_disks = {2}
     race(cluster)
     assert spared(cluster) == {2}
@@ -125,7 +125,7 @@ def test_a_read_on_a_spared_follower_does_not_wait_for_a_tick(cluster):
     assert cluster.node(3).applied_index >= index
 
 
-def test_who_is_to_lead_next_is_sent_everything_at_once(cluster):
+def test_the_next_leader_is_sent_everything_at_once(cluster):
     cluster.propose(1)
     cluster.settle()
     cluster.node(1).transfer_leadership(3)
@@ -133,7 +133,7 @@ def test_who_is_to_lead_next_is_sent_everything_at_once(cluster):
     assert cluster.node(3).role.value == "leader"
 
 
-def test_who_has_to_say_where_the_logs_agree_is_not_spared(cluster):
+def test_a_follower_that_has_to_say_where_the_logs_agree_is_not_spared(cluster):
     cluster.node(1).peer_up(3)
     peer = cluster.node(1).core.state.progress[3]
     assert peer.pace is Pace.PROBE
@@ -182,7 +182,7 @@ def test_while_there_are_only_reads_the_first_to_answer_is_enough():
     assert not spared(cluster)
 
 
-def test_reads_choose_anew_with_each_heartbeat_who_is_near():
+def test_reads_choose_the_near_followers_anew_with_each_heartbeat():
     """Nodes 2 and 3 answered while 4 was away; that must not spare it when it is back."""
     cluster = led(5)
     cluster.slow_disks = {1}
@@ -220,7 +220,7 @@ def test_after_one_write_was_late_the_next_ones_are_not(cluster):
     assert cluster.node(1).commit_index == cluster.node(1).last_index
 
 
-def test_who_is_spared_in_the_moment_in_which_its_own_proposal_is_committed_hears_of_it():
+def test_a_follower_that_is_spared_just_as_its_own_proposal_is_committed_hears_of_it():
     """Rule P7: its client waits. The disks of both followers stall until it counts as idle."""
     cluster = led()
     cluster.slow_disks = {2, 3}

@@ -24,7 +24,7 @@ def test_a_killed_leader_is_a_pause(cluster, url):
         assert all(work.done.values())
 
 
-def test_who_listens_hears_on(cluster, url):
+def test_a_subscriber_gets_messages_after_its_node_is_killed(cluster, url):
     with Redis.from_url(url) as client, client.pubsub(ignore_subscribe_messages=True) as messages:
         messages.subscribe("news")
         messages.get_message(timeout=5)

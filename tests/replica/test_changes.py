@@ -183,7 +183,7 @@ def test_rule_p1_what_is_said_to_a_repetition_does_not_settle_the_first_time(fir
     assert request.replies == [OPEN]
 
 
-def test_a_newcomer_that_somebody_else_gives_up_is_told():
+def test_a_request_to_add_a_node_is_told_when_another_change_gives_that_node_up():
     rig = follower()
     request = ask(rig, "RAFT ADD 4 h:8 h:7")
     adding = planned(rig.replica.configuration, [NEW], [])
@@ -211,7 +211,7 @@ def test_a_handover_that_has_begun_may_still_succeed_after_the_deadline():
     assert request.replies == [OPEN]
 
 
-def test_rule_p5_a_removed_node_serves_nobody_and_says_so():
+def test_rule_p5_a_removed_node_serves_no_client_and_says_so():
     rig = follower()
     waiting = ask(rig, "RAFT REMOVE 3")
     own = ask(rig, "RAFT REMOVE 2")

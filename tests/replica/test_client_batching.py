@@ -43,7 +43,7 @@ def clients():
     return Clients()
 
 
-def test_nobody_is_expected_before_anybody_was_answered(clients):
+def test_no_client_is_expected_before_the_first_answer(clients):
     assert not clients.expected(1, 0)
 
 
@@ -53,7 +53,7 @@ def test_a_lone_client_never_waits(clients):
         assert not clients.expected(1, now_ms)
 
 
-def test_those_who_waited_wait_for_those_who_were_answered(clients):
+def test_queued_commands_wait_for_the_clients_that_were_just_answered(clients):
     clients.answered(10, 20, now_ms=5)
     assert clients.expected(20, 5)
     assert clients.batching.wait(26, 6) is Wait.BRIEFLY
@@ -106,20 +106,20 @@ def test_clients_with_several_commands_under_way_are_counted_once(clients):
             clients.batching.came(order)
 
 
-def test_enough_commands_for_a_payload_wait_for_nobody(clients):
+def test_enough_commands_for_a_payload_do_not_wait(clients):
     clients.answered(500, 500, now_ms=5)
     assert clients.expected(63, 5)
     assert not clients.expected(64, 5)
 
 
-def test_nobody_waits_longer_than_clients_take_to_come_back(clients):
+def test_commands_wait_no_longer_than_clients_take_to_come_back(clients):
     clients.answered(10, 5, now_ms=5)
     assert clients.expected(5, 6)
     assert not clients.expected(5, 7)
     assert not clients.expected(5, 7)
 
 
-def test_whoever_comes_is_a_reason_to_wait_for_the_next(clients):
+def test_each_returning_client_extends_the_wait_for_the_next(clients):
     """On a slow machine all of them take longer than one may take."""
     clients.answered(10, 5, now_ms=5)
     assert clients.expected(5, 6)
@@ -128,7 +128,7 @@ def test_whoever_comes_is_a_reason_to_wait_for_the_next(clients):
     assert not clients.expected(7, 9)
 
 
-def test_many_who_come_one_by_one_hold_up_the_first_no_longer_than_a_payload_may(clients):
+def test_many_clients_that_come_one_by_one_hold_up_the_first_no_longer_than_a_payload_may(clients):
     clients.answered(60, 0, now_ms=0)
     waits = [clients.expected(now_ms, now_ms) for now_ms in range(1, OPTIONS.collect_ms_max + 1)]
     assert waits == [True] * (OPTIONS.collect_ms_max - 1) + [False]

@@ -60,7 +60,7 @@ def test_a_follower_tells_what_the_leader_has_told_it(follower):
     assert wait(follower, "WAITAOF 0 1 0", request).replies == [[0, 2]]
 
 
-def test_who_has_written_nothing_waits_for_nothing(follower):
+def test_a_client_that_has_written_nothing_does_not_wait(follower):
     assert wait(follower, "WAIT 1 0").replies == [1]
 
 

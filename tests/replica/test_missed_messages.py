@@ -1,4 +1,4 @@
-"""Who listens to channels hears every message once, or loses the connection."""
+"""A subscriber gets every message once, or loses the connection."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ def met(*nodes: int) -> Round:
     return round_
 
 
-def test_nobody_waits_for_those_who_do_not_come_regularly(round_):
+def test_the_leader_does_not_wait_for_nodes_that_send_irregularly(round_):
     for _ in range(REGULAR - 1):
         round_.come(2, 3)
         round_.enter()
@@ -97,7 +97,7 @@ def test_regulars_wait_for_each_other():
     assert round_.enter()
 
 
-def test_whoever_comes_is_waited_for_as_long_as_the_first():
+def test_each_arriving_payload_restarts_the_wait_for_the_rest():
     """On a slow machine each node takes longer over its clients."""
     round_ = met(2, 3, 4)
     round_.come(2)
@@ -107,7 +107,7 @@ def test_whoever_comes_is_waited_for_as_long_as_the_first():
     assert round_.enter(1 + WAIT_MS)
 
 
-def test_nobody_waits_longer_than_the_bound_and_ever_more_rarely_for_those_who_do_not_come():
+def test_the_leader_waits_no_longer_than_the_bound_and_ever_more_rarely_for_nodes_that_do_not_send():
     round_ = met(2, 3)
     waits = []
     for number in range(100):
@@ -125,7 +125,7 @@ def test_nobody_waits_longer_than_the_bound_and_ever_more_rarely_for_those_who_d
     assert all(after > 1.5 * before for before, after in pairwise(pauses))
 
 
-def test_those_who_were_parted_find_together_again():
+def test_nodes_that_fell_out_of_step_share_a_batch_again():
     """Each comes while the other's payload is under way. Only a wait for all of that can end it."""
     round_ = met(2, 3)
     round_.come(2)
@@ -143,7 +143,7 @@ def test_those_who_were_parted_find_together_again():
         raise AssertionError("they never wait for each other")
 
 
-def test_a_payload_waits_until_those_who_are_missing_are_answered_and_back():
+def test_a_payload_waits_until_the_missing_nodes_are_answered_and_send_again():
     round_ = met(2, 3)
     round_.leader.commit_index -= 1  # what both have sent last is under way
     round_.come(2)
@@ -163,7 +163,7 @@ def test_it_waits_no_longer_than_the_patience_for_what_is_under_way():
     assert round_.enter(PATIENCE_MS) == [2]
 
 
-def test_nobody_waits_for_those_who_come_with_little(round_):
+def test_the_leader_does_not_wait_for_nodes_that_send_few_commands(round_):
     """Clients that think between two commands come one by one. A wait for them is not worth it."""
     for _ in range(2 * REGULAR):
         round_.come(2)
@@ -186,7 +186,7 @@ def test_a_node_that_is_far_away_neither_waits_nor_is_waited_for():
     round_ = met(2, 3, 4)
     round_.batching.place(4, NEAR_US_MAX + 1)
     round_.come(2, 3)
-    assert round_.enter(), "nobody waits for 4"
+    assert round_.enter(), "the leader does not wait for node 4"
     round_.commit()
     round_.come(4)
     assert round_.enter() == [4], "it does not wait for 2 and 3"

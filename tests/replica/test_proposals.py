@@ -107,7 +107,7 @@ def test_few_commands_wait_no_longer_for_a_payload_that_takes_long_than_for_the_
     assert sequences(node) == [1, 2]
 
 
-def test_what_waited_waits_a_moment_for_those_who_were_answered_and_says_so(node, proposals):
+def test_queued_commands_wait_a_moment_for_the_answered_clients_and_the_wait_is_reported(node, proposals):
     proposals.add(write("a", "b"))
     proposals.flush(0, disk_idle=True)
     proposals.add(write("c"))

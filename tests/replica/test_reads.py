@@ -116,7 +116,7 @@ def test_the_state_is_as_old_as_the_newest_question_whose_answer_is_applied():
     assert reads.stale_ms(1_060) == 11, "the third question has no answer yet"
 
 
-def test_a_node_on_which_nobody_reads_asks_now_and_then():
+def test_a_node_without_reads_asks_now_and_then():
     node = Asked()
     reads = Reads(node, ReplicaOptions(idle_probe_ms=100))
     reads.flush(0)
@@ -150,7 +150,7 @@ def test_a_question_without_reads_keeps_no_node_from_stopping():
     assert not reads.idle
 
 
-def test_a_node_without_a_leader_asks_nobody():
+def test_a_node_without_a_leader_does_not_ask():
     node = Asked()
     node.leader = 0
     reads = Reads(node, ReplicaOptions())
@@ -209,7 +209,7 @@ def answered(count: int) -> tuple[Asked, Reads]:
     return node, reads
 
 
-def test_those_who_were_answered_share_the_next_question_when_they_come_back():
+def test_answered_readers_share_the_next_question_when_they_come_back():
     node, reads = answered(40)
     for _ in range(4):
         for _ in range(10):
@@ -220,7 +220,7 @@ def test_those_who_were_answered_share_the_next_question_when_they_come_back():
     assert len(list(reads.runnable(5))) == 40
 
 
-def test_nobody_is_waited_for_who_does_not_come():
+def test_a_read_does_not_wait_for_readers_that_do_not_come_back():
     node, reads = answered(40)
     reads.add(read())
     assert look(reads) == 2

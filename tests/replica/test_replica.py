@@ -91,7 +91,7 @@ def test_rule_p2_an_entry_of_another_process_with_this_start_or_a_later_one_show
         replica.turn(0, 0, disk_idle=True)
 
 
-def test_rule_p2_nobody_is_answered_with_what_a_copy_of_the_node_has_written():
+def test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote():
     """Both number their payloads alike, and the copy's came first."""
     rig = Rig(2, VOTERS)
     rig.follow()

@@ -71,7 +71,7 @@ def test_a_checkpoint_comes_before_the_entry_that_would_make_it_too_large():
 
 
 def test_the_next_checkpoint_is_near_when_half_of_its_keys_have_come():
-    """Who writes the one before makes haste then, so that no entry has to wait for it."""
+    """The writer of the previous checkpoint hurries then, so that no entry has to wait for it."""
     rig = Rig(1, (1,), checkpoint_keys_max=4)
     rig.lead()
     rig.submit("a")
@@ -449,7 +449,7 @@ def test_the_log_does_not_grow_faster_than_checkpoints_are_written():
         if waiting.replies is None:
             break
     assert waiting is not None
-    assert waiting.replies is None, "nobody ever waits"
+    assert waiting.replies is None, "no request ever waits"
     assert len(rig.checkpoints) == 1
     rig.write()
     rig.turn()

@@ -92,7 +92,7 @@ def test_a_wait_ends_with_its_time(rig):
     assert rig.machine.read([b"LLEN", b"q"]) == 1
 
 
-def test_who_was_served_or_left_long_before_its_time_takes_no_memory():
+def test_a_waiter_that_was_served_or_left_long_before_its_timeout_takes_no_memory():
     waiters = Waiters()
     stays = Request(ConnectionOrder(), RequestKind.WRITE, [], (), 1, 0)
     awaited = awaited_by([b"BLPOP", b"q", b"3600"], 0)
@@ -160,14 +160,14 @@ def test_keys_that_are_waited_for_are_counted(rig):
     assert rig.replica.waited_keys == (2, 0)
 
 
-def test_who_moves_to_a_list_takes_nothing_from_who_waits_for_it(rig):
+def test_a_blocked_move_to_a_list_takes_nothing_from_a_client_that_waits_for_that_list(rig):
     move, pop = begin(rig, "BLMOVE a b LEFT LEFT 0"), begin(rig, "BLPOP b 0")
     do(rig, "RPUSH b x")
     assert (move.replies, pop.replies) == (None, [[b"b", b"x"]])
 
 
 @pytest.mark.parametrize("other", ["SADD q x", "SET q x", "ZADD q 1 x", "XADD q * f v"])
-def test_a_key_that_holds_something_else_wakes_nobody(rig, other):
+def test_a_key_that_holds_something_else_wakes_no_waiter(rig, other):
     pop = begin(rig, "BLPOP q 0")
     do(rig, other)
     assert pop.replies is None
@@ -203,7 +203,7 @@ def test_a_database_that_takes_the_place_of_another_may_have_what_is_waited_for(
         ("SWAPDB 0 1", b"NOGROUP"),
     ],
 )
-def test_who_waits_in_a_group_hears_that_it_is_gone(rig, change, code):
+def test_a_reader_that_waits_in_a_group_is_told_that_the_group_is_gone(rig, change, code):
     do(rig, "XGROUP CREATE s g $ MKSTREAM")
     read = begin(rig, "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >")
     assert read.replies is None
@@ -212,7 +212,7 @@ def test_who_waits_in_a_group_hears_that_it_is_gone(rig, change, code):
     assert reply.text.startswith(code)
 
 
-def test_many_who_wait_in_a_group_do_not_wake_each_other_for_ever(rig):
+def test_many_readers_that_wait_in_a_group_do_not_wake_each_other_for_ever(rig):
     do(rig, "XGROUP CREATE s g $ MKSTREAM")
     reads = [begin(rig, f"XREADGROUP GROUP g c{number} BLOCK 0 STREAMS s >") for number in range(5)]
     do(rig, "XADD s 1-0 f v")
@@ -222,7 +222,7 @@ def test_many_who_wait_in_a_group_do_not_wake_each_other_for_ever(rig):
     assert sum(read.replies is not None for read in reads) == 1
 
 
-def test_who_begins_to_wait_in_the_entry_that_takes_the_group_away_hears_it(rig):
+def test_a_reader_that_begins_to_wait_in_the_entry_that_removes_the_group_is_told(rig):
     do(rig, "XGROUP CREATE s g $ MKSTREAM")
     rig.prompt = False
     begin(rig, "SET a 1", waits=False)  # while it is written, the others collect for one entry
@@ -251,7 +251,7 @@ def test_an_element_that_the_first_can_not_take_goes_to_the_next(rig):
     assert (first.replies, second.replies) == ([WRONG_TYPE], [b"a"])
 
 
-def test_who_ran_in_vain_waits_no_longer_than_it_wanted(rig):
+def test_a_reader_that_was_woken_in_vain_keeps_its_timeout(rig):
     do(rig, "XGROUP CREATE s g $ MKSTREAM")
     first, second = (begin(rig, f"XREADGROUP GROUP g c BLOCK {ms} STREAMS s >") for ms in (0, 100))
     rig.tick(5)

@@ -31,7 +31,7 @@ NUMBERS = [
 ]
 
 REFUSED: dict[str, tuple[bytes, bytes]] = {
-    "3: more elements than anyone sends": (b"*3000000000\r\n", MULTIBULK),
+    "3: more elements than any client sends": (b"*3000000000\r\n", MULTIBULK),
     "3: more than 64 bits": (b"*99999999999999999999\r\n", MULTIBULK),
     "3: the claim that stalls hiredis": (b"*1000000000\r\n", MULTIBULK),
     "3: one more than allowed": (b"*65537\r\n", MULTIBULK),

@@ -119,6 +119,6 @@ class Rig:
         self.registry.flush()
 
     def pass_time(self, milliseconds: int) -> None:
-        """Let time pass, and the registry look for who is stuck or idle."""
+        """Let time pass, and the registry look for stuck or idle clients."""
         self.replica.now_ms += milliseconds
         self.registry.sweeper.sweep(self.registry.sweeper.to_look_at())

@@ -32,7 +32,7 @@ async def lone_node(path, **settings) -> AsyncIterator[Node]:
         http_listen=http,
         cluster={1: peer},
         advertise=client,
-        election_timeout_ms=50,  # there is nobody else, so nothing is gained by waiting
+        election_timeout_ms=50,  # there is no other node, so nothing is gained by waiting
         heartbeat_ms=10,
     )
     async with Node(msgspec.structs.replace(config, **settings)) as node:

@@ -14,7 +14,7 @@ def test_members_are_where_the_configuration_says_unless_they_are_dialled_elsewh
     assert book.known == {2: ("h", 8002), 3: ("proxy", 9)}
 
 
-def test_an_older_configuration_takes_nobody_away():
+def test_an_older_configuration_removes_no_address():
     """The state that a newcomer installs may be from before the time of the leader that sends it."""
     book = AddressBook(6, {})
     book.learn(of(4, 5))
@@ -36,7 +36,7 @@ def test_a_caller_is_where_it_says_unless_the_log_knows_better():
     assert book.called(8, "h:8008")
     assert not book.called(9, "elsewhere:1")
     assert not book.called(2, "elsewhere:1")
-    assert not book.called(1, "h:8001"), "this node is nobody to be dialled"
+    assert not book.called(1, "h:8001"), "a node does not dial itself"
     assert not book.called(7, "")
     assert not book.called(7, "nonsense")
     assert book.known == {2: ("h", 8002), 8: ("proxy", 8), 9: ("h", 8009)}

@@ -1,4 +1,4 @@
-"""Who may vote on which data directory, decided by hellos alone (rule W5)."""
+"""Which node may vote on which data directory, decided by hellos alone (rule W5)."""
 
 from __future__ import annotations
 
@@ -67,14 +67,14 @@ def test_an_empty_directory_votes_once_all_other_initial_members_never_met_anoth
     assert one.node.eligible
 
 
-def test_who_was_admitted_once_votes_after_every_later_start(servers):
+def test_a_node_that_was_admitted_once_votes_after_every_later_start(servers):
     one, two, three = servers.values()
     one.dial(two)
     one.dial(three)
     assert one.restarted().node.eligible
 
 
-def test_a_replaced_directory_is_refused_by_whoever_met_the_former_one(servers):
+def test_a_replaced_directory_is_refused_by_every_node_that_met_the_former_one(servers):
     one, two, three = servers.values()
     one.dial(two)
     one.dial(three)
@@ -136,7 +136,7 @@ def test_clusters_and_ids_are_told_apart(servers):
 def test_a_member_that_says_it_reads_older_batches_keeps_newer_ones_from_being_made(servers):
     """Rule S4. A hello of a version that does not say it counts as one of the first format."""
     one, two, three = servers.values()
-    assert one.admission.older_member() is None, "nobody is known to be older"
+    assert one.admission.older_member() is None, "no member is known to be older"
     older = two.admission.hello(1)
     one.admission.answer(msgspec.structs.replace(older, batch_format=1))
     assert three.dial(one) is None

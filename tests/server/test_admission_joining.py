@@ -1,4 +1,4 @@
-"""Who may vote after joining a cluster that was there, and how a lagging log does no harm (rules W5, M1)."""
+"""When a node that joined an existing cluster may vote, and how a lagging log does no harm (rules W5, M1)."""
 
 from __future__ import annotations
 

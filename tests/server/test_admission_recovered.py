@@ -1,4 +1,4 @@
-"""Who is let in after a recovery: no node that missed it, and that one is told so (rule M4)."""
+"""Admission after a recovery: a node that missed it is refused, and is told so (rule M4)."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Server:
 
 
 @pytest.mark.parametrize("node", [2, 3])
-def test_a_node_that_missed_the_recovery_is_refused_with_what_to_do_and_serves_nobody(node):
+def test_a_node_that_missed_the_recovery_is_refused_with_what_to_do_and_serves_no_client(node):
     """Two of the old three are a majority of the old cluster: they must not go on serving it."""
     old = Server(node, OLD)
     reason = old.dial(Server(1, NEW))

@@ -1,4 +1,4 @@
-"""Who is let in: hellos between nodes of old, new and restored clusters (rules W5, M4)."""
+"""Which nodes are admitted: hellos between nodes of old, new and restored clusters (rules W5, M4)."""
 
 from __future__ import annotations
 

@@ -151,7 +151,7 @@ def test_there_is_one_backup_at_a_time(server):
     asyncio.run(run())
 
 
-def test_a_backup_that_nobody_takes_leaves_no_copy(server):
+def test_a_backup_that_the_client_abandons_leaves_no_copy(server):
     async def run() -> None:
         stream = server.backups.stream()
         first = await begin(stream)

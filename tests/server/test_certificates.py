@@ -106,7 +106,7 @@ def test_an_encrypted_key_does_not_make_a_server_wait_for_a_terminal(copies):
         of_peers(copies, "peer-2", 2)
 
 
-def test_a_key_that_everybody_can_read_is_refused(copies):
+def test_a_world_readable_key_is_refused(copies):
     (copies / "peer-2.key").chmod(0o644)
     with pytest.raises(UsageError, match=r"can be read by others than its owner .*chmod 600"):
         of_peers(copies, "peer-2", 2)

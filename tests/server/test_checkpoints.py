@@ -143,8 +143,8 @@ def test_the_loop_goes_round_between_two_slices(tmp_path):
     writing(tmp_path, act)
 
 
-@pytest.mark.parametrize("hurry", ["nobody waits", "another checkpoint waits", "entries wait"])
-def test_a_checkpoint_takes_its_time_unless_somebody_waits_for_it(tmp_path, monkeypatch, hurry):
+@pytest.mark.parametrize("hurry", ["nothing waits", "another checkpoint waits", "entries wait"])
+def test_a_checkpoint_takes_its_time_unless_other_work_waits_for_it(tmp_path, monkeypatch, hurry):
     """All nodes make theirs at the same entry, so clients would notice."""
     monkeypatch.setattr(checkpoints_module, "PATIENCE_SECONDS", 1e9)
 
@@ -153,7 +153,7 @@ def test_a_checkpoint_takes_its_time_unless_somebody_waits_for_it(tmp_path, monk
         made.writer.add(
             [made.checkpoint(index) for index in ((10, 20) if hurry == "another checkpoint waits" else (10,))]
         )
-        if hurry == "nobody waits":
+        if hurry == "nothing waits":
             for _ in range(1_000):
                 await asyncio.sleep(0)
             assert made.writer._write is None

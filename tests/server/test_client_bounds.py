@@ -95,7 +95,7 @@ def test_a_client_that_waits_for_an_answer_is_not_idle():
     assert not transport.closed
 
 
-def test_nobody_is_closed_for_being_idle_by_default():
+def test_no_client_is_closed_for_being_idle_by_default():
     rig = Rig()
     _, transport = rig.connect()
     for _ in range(3):
@@ -217,7 +217,7 @@ def test_a_turn_takes_so_many_commands_and_the_rest_has_its_turn_later():
     assert taken <= TURN_COMMANDS_MAX + slice_max
     turns = 0
     while not all(transport.reading for _, transport in clients):
-        assert rig.wakes, "somebody waits, and nothing brings the next turn"
+        assert rig.wakes, "a client waits, and nothing brings the next turn"
         before, rig.wakes = rig.registry.scheduler.commands_processed, 0
         rig.registry.flush()
         assert rig.registry.scheduler.commands_processed - before <= TURN_COMMANDS_MAX + slice_late_max
@@ -230,7 +230,7 @@ def test_a_turn_takes_so_many_commands_and_the_rest_has_its_turn_later():
 
 
 @pytest.mark.parametrize(("data", "turns"), [(b"PING\r\n", 3), (b"PING\r\n" + b" " * 600, 5)])
-def test_a_client_that_sends_little_is_not_kept_waiting_by_those_who_send_much(data, turns):
+def test_a_client_that_sends_little_is_not_kept_waiting_by_clients_that_send_much(data, turns):
     rig = Rig()
     flood = [rig.connect(kernel_bytes=10**9) for _ in range(40)]
     for client, _ in flood:
@@ -276,7 +276,7 @@ def test_input_that_takes_long_has_so_much_time_of_a_turn_and_the_rest_waits(mon
     assert rig.registry.scheduler.commands_processed == 0
     turns = 0
     while not all(transport.sent == b"+PONG\r\n" * 4_000 for _, transport in clients):
-        assert rig.wakes, "somebody waits, and nothing brings the next turn"
+        assert rig.wakes, "a client waits, and nothing brings the next turn"
         rig.wakes = 0
         rig.registry.flush()
         turns += 1

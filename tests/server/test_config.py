@@ -150,7 +150,7 @@ def test_a_node_that_joins_names_its_own_peer_address_instead_of_a_cluster():
         {},
         "",
     )
-    assert make_config({**joining, "join": None}).join is None, "a later start needs nobody to join through"
+    assert make_config({**joining, "join": None}).join is None, "a later start needs no node to join through"
 
 
 def test_a_file_has_the_names_of_the_flags(tmp_path):

@@ -1,4 +1,4 @@
-"""The dashboard's commands over HTTP: who may send them, and that they are a client's like any other."""
+"""The dashboard's commands over HTTP: which users may send them, and that they run like any client's."""
 
 from __future__ import annotations
 
@@ -186,7 +186,7 @@ def test_where_clients_need_a_password_the_dashboard_has_a_log_in(tmp_path, pass
             assert (await other.run("FLUSHALL")).startswith(b"-NOPERM User ada has no permissions")
             assert await other.run("GET app:1", database=3) == b"403"  # ada may not SELECT
             assert await page.run("ACL SETUSER ada <word >new") == b"+OK\r\n"
-            assert await other.run("GET app:1") == b"401"  # whoever had the old password is out
+            assert await other.run("GET app:1") == b"401"  # a log-in with the old password has ended
             assert (await other.post("login", {"user": "ada", "password": "new"}))[0] == 204
             assert await other.run("GET app:1") == b"$1\r\nx\r\n"
             assert await page.run("ACL DELUSER ada") == b":1\r\n"

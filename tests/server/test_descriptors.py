@@ -28,7 +28,7 @@ def test_clients_leave_files_for_everything_else(limits):
 
 
 @pytest.mark.parametrize("soft", [100_000, resource.RLIM_INFINITY])
-def test_more_clients_than_anybody_wants_are_not_admitted(limits, soft):
+def test_a_high_descriptor_limit_admits_no_more_clients_than_wanted(limits, soft):
     limits[0] = soft
     assert clients_max(70) == CLIENTS_WANTED
 

@@ -17,7 +17,7 @@ class Stopped(BaseException):
 
 
 class Log:
-    """A log that notes who does what, and whose writes end when they are let go."""
+    """A log that notes which thread does what, and whose writes end when they are let go."""
 
     def __init__(self) -> None:
         self.did: list[int] = []

@@ -84,7 +84,7 @@ def test_a_turn_that_fails_stops_the_node(loop, error):
         make(loop, error).receive([Heartbeat(2, 1, 1, 0, 0)])
 
 
-def test_an_error_that_nobody_foresaw_says_where_it_came_from(loop):
+def test_an_unforeseen_error_says_where_it_came_from(loop):
     with pytest.raises(Stopped, match=r"(?s)in turn.*KeyError: 'a bug'"):
         take_turn(make(loop, KeyError("a bug")))
 
@@ -102,7 +102,7 @@ def test_a_malformed_message_costs_the_connection_and_not_the_node(loop):
         make(loop, ProtocolError("nonsense")).receive([Heartbeat(2, 1, 1, 0, 0)])
 
 
-def test_a_node_that_can_not_note_whom_it_met_stops():
+def test_a_node_that_can_not_record_a_peer_it_met_stops():
     """An error would end the task that dials that peer, and the node would run on half connected."""
 
     def full(meta: Meta) -> None:

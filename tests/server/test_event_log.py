@@ -121,7 +121,7 @@ def test_a_kind_that_comes_in_floods_is_counted_and_keeps_no_other_kind_out():
     assert kept.say("peer-refused").endswith(" left_out=7\n")
 
 
-def test_a_line_that_nobody_takes_is_counted_in_the_next_one():
+def test_a_line_that_can_not_be_written_is_counted_in_the_next_one():
     kept = Kept()
     kept.open = False
     kept.event_log.say("a")

@@ -1,8 +1,8 @@
 """What a command costs, counted in calls of Python functions and not in seconds, which depend on the machine.
 
 One node serves 64 clients in this process, with one command each or sixteen at a time. Counted is what the
-package itself calls. Whoever needs more for a good reason raises the figure together with the change; whoever
-needs less lowers it. Nine tenths of it are the same in every run; how many turns of the loop the commands
+package itself calls. A change that needs more calls for a good reason also raises the figure; one that
+needs fewer lowers it. Nine tenths of it are the same in every run; how many turns of the loop the commands
 share is not, hence the tolerance.
 """
 

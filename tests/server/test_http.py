@@ -186,7 +186,7 @@ def test_connections_that_say_nothing_keep_no_health_check_out():
     asyncio.run(run())
 
 
-def test_one_who_does_not_read_his_answers_keeps_no_place():
+def test_a_client_that_does_not_read_its_answers_keeps_no_place():
     async def run() -> None:
         runner = await http.start(http.create_app(Health()), "127.0.0.1", 0, connections_max=4)
         port = runner.addresses[0][1]
@@ -279,7 +279,7 @@ def test_a_web_page_gets_no_backup():
 
 @pytest.mark.parametrize("when", ["at the log-in", "before the first frame", "between two frames"])
 @pytest.mark.parametrize("end", ["deleted", "made again", "switched off"])
-def test_who_loses_the_right_to_a_backup_gets_no_more_of_it(monkeypatch, when, end):
+def test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it(monkeypatch, when, end):
     """However long it takes to make one."""
 
     async def run() -> None:

@@ -1,4 +1,4 @@
-"""The HTTP port beyond this machine: by TLS, and backups only for those who show a certificate."""
+"""The HTTP port beyond this machine: by TLS, and backups only for clients that show a certificate."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def optional(directory) -> Certificates:
 
 
 @pytest.mark.parametrize(("shown", "status"), [(True, b"200"), (False, b"403")])
-def test_health_is_for_everybody_and_a_backup_for_those_with_a_certificate(certificates, shown, status):
+def test_health_is_for_every_client_and_a_backup_for_those_with_a_certificate(certificates, shown, status):
     async def scenario(port: int) -> None:
         context = client_context(client_tls(certificates, shown=shown))
         assert (await ask(port, context, "GET /readyz")).startswith(b"HTTP/1.1 200")
@@ -75,7 +75,7 @@ def test_without_tls_it_gives_no_backup_beyond_this_machine(certificates):
     serving(scenario, None, is_open=False)
 
 
-def test_on_this_machine_backups_are_given_to_everybody():
+def test_on_this_machine_backups_are_given_to_every_client():
     async def scenario(port: int) -> None:
         assert b"everything" in await ask(port, None, "POST /backup")
 

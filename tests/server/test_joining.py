@@ -69,7 +69,7 @@ def run(server: FakeServer, action):
     return asyncio.run(scenario())
 
 
-def test_what_is_found_is_the_present_members_and_all_who_ever_were():
+def test_what_is_found_is_the_present_and_all_former_members():
     found = run(FakeServer(), lambda address: joining.find(address, 4))
     assert found.configuration.voters == (1, 2)
     assert found.configuration.cluster_id == bytes.fromhex("ab" * 16)

@@ -99,7 +99,7 @@ def test_a_leader_that_hands_over_says_so_to_its_successor(node):
     assert node.last == (2, NO_NODE, "node 2 told this node to take over")
 
 
-def test_somebody_elses_election_is_told_as_such(node):
+def test_the_election_of_another_node_is_told_as_such(node):
     node.follow(2, 4)
     node.follow(NO_NODE, 5)
     assert node.last == (2, NO_NODE, "another node asked for votes in term 5")
@@ -120,7 +120,7 @@ def test_being_elected_counts(node):
     assert (node.leadership.elections, node.leadership.wins) == (1, 1)
 
 
-def test_a_leader_that_hands_over_knows_to_whom(node):
+def test_a_leader_that_hands_over_names_its_successor(node):
     node.win()
     node.core.state.transfer_to = 3
     node.follow(NO_NODE, 2)

@@ -198,13 +198,13 @@ def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(pl
             drained.cancel()
             writer.transport.abort()
         await until(lambda: not len(node._registry.strangers))
-        held[0][-1](None)  # an answer that is late meets nobody
+        held[0][-1](None)  # a late answer finds the connection gone
 
     play(test)
 
 
 def test_of_what_comes_together_with_a_password_little_is_held_while_that_is_checked(play, monkeypatch):
-    """There may be thousands who wait for the same answer."""
+    """There may be thousands of connections that wait for the same answer."""
 
     async def test(node):
         held = []
@@ -231,7 +231,7 @@ def test_after_some_wrong_passwords_the_connection_is_closed(play):
     play(test)
 
 
-def test_one_who_has_logged_in_has_few_guesses_as_well(play):
+def test_a_client_that_has_logged_in_has_few_guesses_as_well(play):
     async def test(node):
         attempts = b"AUTH secret\r\n" + b"AUTH no\r\nPING\r\n" * 50
         expected = b"+OK\r\n" + (WRONG + b"+PONG\r\n") * logins.FAILURES_PER_CONNECTION_MAX
@@ -274,7 +274,7 @@ async def answered_until_closed(node, sent):
     return answer
 
 
-def test_who_says_too_much_before_a_log_in_is_closed(play, monkeypatch):
+def test_a_client_that_sends_too_much_before_a_log_in_is_closed(play, monkeypatch):
     monkeypatch.setattr(login_connection, "LOGIN_SECONDS_MAX", 3600.0)  # not because the time is over
 
     async def test(node):
@@ -286,7 +286,7 @@ def test_who_says_too_much_before_a_log_in_is_closed(play, monkeypatch):
 
 
 @pytest.mark.slow
-def test_who_does_not_log_in_is_closed_after_a_while(play, monkeypatch):
+def test_a_client_that_does_not_log_in_is_closed_after_a_while(play, monkeypatch):
     monkeypatch.setattr(login_connection, "LOGIN_SECONDS_MAX", 0.2)
 
     async def test(node):
@@ -303,7 +303,7 @@ def test_who_does_not_log_in_is_closed_after_a_while(play, monkeypatch):
     play(test)
 
 
-def test_those_who_say_nothing_take_a_share_of_the_places_and_make_room(play, monkeypatch):
+def test_silent_connections_take_a_share_of_the_places_and_make_room(play, monkeypatch):
     monkeypatch.setattr(login_connection, "LOGIN_SECONDS_MAX", 3600.0)  # not because the time is over
 
     async def test(node):
@@ -450,7 +450,7 @@ def test_commands_around_a_later_log_in_keep_their_order(play):
     play(test)
 
 
-def test_client_list_says_who_somebody_is(play):
+def test_client_list_names_the_user_of_a_connection(play):
     async def test(node):
         answer = await said(node, b"AUTH secret\r\nCLIENT LIST\r\n")
         assert b" user=default " in answer
@@ -477,7 +477,7 @@ def test_the_password_is_in_nothing_that_the_node_says_or_keeps(play, tmp_path, 
     assert "hunter2" not in out + err
 
 
-def test_metrics_count_who_was_refused(play):
+def test_metrics_count_refusals_by_error_code(play):
     async def test(node):
         await said(node, b"PING\r\nAUTH no\r\n")
         codes = node._registry.counts.codes

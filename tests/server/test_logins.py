@@ -137,7 +137,7 @@ def test_a_password_that_was_changed_is_not_known_any_more(threads):
     play(test)
 
 
-def test_a_password_that_is_changed_while_it_is_checked_lets_nobody_in(threads):
+def test_a_password_that_is_changed_while_it_is_checked_lets_no_client_in(threads):
     async def test(gate):
         threads.go.clear()
         waiting = asyncio.ensure_future(answer(gate))
@@ -206,7 +206,7 @@ def test_one_address_takes_few_of_the_places(threads, address, neighbour, strang
     play(test)
 
 
-def test_an_address_that_guesses_has_to_pause_and_everybody_known_gets_in(threads, monkeypatch):
+def test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in(threads, monkeypatch):
     async def test(gate):
         assert await answer(gate) is None
         for number in range(logins.FAILURES_PER_ADDRESS_MAX):
@@ -259,7 +259,7 @@ def test_a_wrong_password_is_answered_late(threads, monkeypatch):
     play(test)
 
 
-def test_nobody_is_checked_who_has_gone(threads):
+def test_the_password_of_a_client_that_has_gone_is_not_checked(threads):
     async def test(gate):
         threads.go.clear()
         busy = [asyncio.ensure_future(answer(gate, password=b"%d" % n)) for n in range(logins.CHECKS_MAX)]

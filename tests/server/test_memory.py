@@ -18,7 +18,7 @@ QUESTIONS = {
 }
 
 
-def test_who_was_connected_for_long_is_no_garbage_when_he_goes(tmp_path):
+def test_a_long_lived_connection_leaves_no_garbage_when_it_closes(tmp_path):
     """With four million records in memory a full collection stops the node for two seconds."""
 
     async def come_and_go(node) -> int:

@@ -124,7 +124,7 @@ def test_checkpoints_are_counted_with_their_bytes_and_times(tmp_path):
     assert value(families, "balsadb_cut_duration_seconds_count") == 1
 
 
-def test_whoever_asks_without_pause_does_not_keep_the_node_busy(tmp_path, monkeypatch):
+def test_a_client_that_asks_without_pause_does_not_keep_the_node_busy(tmp_path, monkeypatch):
     made = []
     monkeypatch.setattr(metrics, "generate_latest", lambda registry: made.append(registry) or b"")
     monkeypatch.setattr(metrics, "FRESH_SECONDS", 60.0)

@@ -269,7 +269,7 @@ def test_a_name_without_an_address_yet_is_said_once_and_tried_until_it_has_one(r
     assert "has no address (Name or service not known)" in line
 
 
-def test_a_name_that_still_means_somebody_else_is_looked_up_again(resolver, monkeypatch):
+def test_a_name_that_still_leads_to_another_node_is_looked_up_again(resolver, monkeypatch):
     """Addresses are given out again: for a moment another member may be at the old one."""
     monkeypatch.setattr("balsadb.server.peers.connections.REFUSED_SECONDS", 0.02)
 

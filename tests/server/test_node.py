@@ -21,7 +21,7 @@ def told(monkeypatch) -> list[tuple[str, str, dict]]:
     return lines
 
 
-def test_an_error_that_nobody_waited_for_is_one_line_with_its_trace(told):
+def test_an_unhandled_error_is_one_line_with_its_trace(told):
     async def scenario() -> None:
         asyncio.get_running_loop().set_exception_handler(process._tell_unexpected)
         asyncio.get_running_loop().call_soon(lambda: [][0])

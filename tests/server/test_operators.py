@@ -44,7 +44,7 @@ def test_a_monitor_sees_commands_and_no_passwords(tmp_path):
     asyncio.run(run())
 
 
-def test_who_may_watch_and_what(tmp_path, monkeypatch):
+def test_which_users_may_monitor_and_what_they_see(tmp_path, monkeypatch):
     async def run():
         async with lone_node(tmp_path) as node, connected(node) as admin:
             await admin("ACL SETUSER app on nopass ~app:* +@all")
@@ -65,7 +65,7 @@ def test_who_may_watch_and_what(tmp_path, monkeypatch):
     asyncio.run(run())
 
 
-def test_a_monitor_that_does_not_read_is_closed_and_holds_up_nobody():
+def test_a_monitor_that_does_not_read_is_closed_and_holds_up_no_other_client():
     rig = Rig()
     watcher, its_end = rig.connect(kernel_bytes=100_000)
     client, other_end = rig.connect("10.0.0.1", kernel_bytes=10**12)

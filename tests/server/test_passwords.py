@@ -65,7 +65,7 @@ def test_several_passwords_of_a_user_take_the_work_of_one(quick, monkeypatch):
     assert len(done) == 1
 
 
-def test_nobody_s_password_is_never_right(quick, monkeypatch):
+def test_no_password_matches_an_empty_list_of_hashes(quick, monkeypatch):
     monkeypatch.setattr(passwords, "_scrypt", lambda password, salt: bytes(passwords.HASH_BYTES))
     assert matching(b"anything", []) is None
 

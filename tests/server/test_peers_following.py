@@ -1,4 +1,4 @@
-"""Who is dialled while members come and go (rule M1)."""
+"""Which nodes are dialled while members come and go (rule M1)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Welcome, encode_handshak
 
 
 class Members:
-    """Stand-ins for other servers: each notes who connects to it, and answers nothing."""
+    """Stand-ins for other servers: each notes the connections made to it, and answers nothing."""
 
     def __init__(self) -> None:
         self.connections: dict[int, list[asyncio.Transport]] = {}
@@ -147,7 +147,7 @@ async def call(peers: Peers, node: int, target: int, address: str) -> asyncio.Tr
     return transport
 
 
-def test_a_node_that_joins_dials_nobody_before_it_is_called():
+def test_a_node_that_joins_dials_no_peer_before_it_is_called():
     async def scenario(peers: Peers, others: Members, addresses) -> None:
         addresses[2] = await others.add(2)
         addresses[3] = await others.add(3)

@@ -1,4 +1,4 @@
-"""Two servers with certificates, over real connections: who is believed, and what is said of the others."""
+"""Two servers with certificates, over real connections: which peer is trusted, and what is reported."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ def test_with_certificates_of_clients_and_a_way_to_know_peers_it_starts(peers, c
     assert capsys.readouterr().err == ""
 
 
-def test_tls_that_knows_nobody_is_said(capsys):
+def test_tls_without_client_authentication_gets_a_warning(capsys):
     check(**EVERYWHERE, **TLS, **PEER_TLS)
     assert "encrypted, but any client can read and change everything" in capsys.readouterr().err
 

@@ -56,7 +56,7 @@ def test_a_new_leader_does_not_take_a_dead_node_for_one_that_answers():
     become_follower(node.core, 1, 2)
     node.reach.look(1_000)
     node.connected = {3}
-    node.lead()  # Raft gives everybody an election timeout from here
+    node.lead()  # Raft gives every peer an election timeout from here
     assert node.reach.silent_ms(2_500) == {2: 1_500, 3: 0}
 
 
@@ -74,7 +74,7 @@ def test_a_node_that_was_never_there_has_no_age():
     assert node.reach.silent_ms(60_000) == {2: None, 3: None}
 
 
-def test_who_is_no_member_any_more_is_forgotten():
+def test_a_node_that_is_no_member_any_more_is_forgotten():
     node = Watching()
     node.reach.look(1_000)
     node.core.configuration = Configuration(voters=(1, 2), removed=(3,))

@@ -26,7 +26,7 @@ def test_a_session_ends_after_its_time_and_when_its_user_leaves():
     assert len(sessions) == 0
 
 
-def test_one_who_logs_in_again_and_again_ends_only_his_own_sessions():
+def test_a_user_who_logs_in_again_and_again_ends_no_session_of_another_user():
     sessions = Sessions(lambda: 0.0, passwords)
     other = sessions.begin(BOB)
     own = [sessions.begin(ADA) for _ in range(2 * SESSIONS_MAX)]

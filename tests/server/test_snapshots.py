@@ -495,7 +495,7 @@ def test_a_copy_that_is_too_old_for_a_follower_is_replaced(tmp_path):
     between(tmp_path, act)
 
 
-def test_a_copy_that_nobody_asks_for_is_removed_after_a_while(tmp_path, monkeypatch):
+def test_a_copy_that_no_peer_asks_for_is_removed_after_a_while(tmp_path, monkeypatch):
     monkeypatch.setattr(snapshots, "KEEP_SECONDS", 0.01)
 
     async def act(sender, receiver):

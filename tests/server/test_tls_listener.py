@@ -73,7 +73,7 @@ def playing(make_loop, scenario, directory, **options) -> None:
 
 
 @pytest.mark.parametrize("make_loop", LOOPS)
-def test_who_shows_a_certificate_is_let_in(make_loop, certificates):
+def test_a_client_that_shows_a_certificate_is_let_in(make_loop, certificates):
     async def scenario(port: Port) -> None:
         for _ in range(3):
             reader, writer = await port.connect(port.context)
@@ -96,7 +96,7 @@ async def _nothing_but_the_end(reader: asyncio.StreamReader) -> bool:
 
 @pytest.mark.parametrize("make_loop", LOOPS)
 @pytest.mark.parametrize("words", [b"*1\r\n$4\r\nPING\r\n", b"GET / HTTP/1.1\r\n\r\n", b"\x00" * 100])
-def test_who_does_not_speak_tls_is_closed_at_once_and_named(make_loop, words, certificates):
+def test_a_client_that_does_not_speak_tls_is_closed_at_once_and_named(make_loop, words, certificates):
     async def scenario(port: Port) -> None:
         reader, writer = await port.connect(None)
         writer.write(words)
@@ -109,7 +109,7 @@ def test_who_does_not_speak_tls_is_closed_at_once_and_named(make_loop, words, ce
 
 
 @pytest.mark.parametrize("make_loop", LOOPS)
-def test_who_shows_no_certificate_does_not_get_as_far_as_a_word(make_loop, certificates):
+def test_a_client_without_a_certificate_is_closed_before_it_is_heard(make_loop, certificates):
     async def scenario(port: Port) -> None:
         try:
             reader, writer = await port.connect(port.stranger)
@@ -157,7 +157,7 @@ def test_a_handshake_that_never_ends_is_given_up(make_loop, certificates, monkey
 
 
 @pytest.mark.parametrize("make_loop", LOOPS)
-def test_those_who_say_nothing_keep_nobody_out(make_loop, certificates):
+def test_silent_connections_keep_no_client_out(make_loop, certificates):
     async def scenario(port: Port) -> None:
         silent = [await port.connect(None) for _ in range(20)]
         reader, writer = await port.connect(port.context)

@@ -1,4 +1,4 @@
-"""Who is told when keys change that clients have read."""
+"""Which clients are told when keys that they have read change."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ def knowing(tmp_path):
     return make
 
 
-def nobody() -> PeerTrust:
+def no_secret() -> PeerTrust:
     return PeerTrust()
 
 
@@ -69,7 +69,7 @@ def test_two_nodes_with_the_same_secret_believe_each_other(knowing):
 
 
 def test_two_nodes_without_any_secret_believe_each_other():
-    assert meet(nobody(), Listener(nobody())) == WELCOME
+    assert meet(no_secret(), Listener(no_secret())) == WELCOME
 
 
 def test_a_node_with_another_secret_is_refused_before_its_hello_is_looked_at(knowing):
@@ -83,7 +83,7 @@ def test_a_node_with_another_secret_is_refused_before_its_hello_is_looked_at(kno
 
 def test_a_node_without_the_secret_is_told_what_it_lacks(knowing):
     listener = Listener(knowing(A))
-    answer = meet(nobody(), listener)
+    answer = meet(no_secret(), listener)
     assert isinstance(answer, Refused)
     assert "--peer-secret-file" in answer.reason
     assert listener.asked == []
@@ -91,16 +91,16 @@ def test_a_node_without_the_secret_is_told_what_it_lacks(knowing):
 
 def test_a_listener_that_proves_nothing_is_not_believed(knowing):
     with pytest.raises(Untrusted, match="does not prove"):
-        meet(knowing(A), Listener(nobody()))
+        meet(knowing(A), Listener(no_secret()))
 
 
 def test_a_stranger_can_not_tell_a_node_that_it_was_removed(knowing):
     forged = Refused("you are out", b"c" * 16)
     with pytest.raises(Untrusted, match="proves nothing: you are out"):
-        meet(knowing(A), Listener(nobody(), forged))
+        meet(knowing(A), Listener(no_secret(), forged))
 
 
-def test_a_refusal_of_somebody_who_knows_the_secret_counts(knowing):
+def test_a_refusal_by_a_node_that_knows_the_secret_counts(knowing):
     answer = meet(knowing(A), Listener(knowing(A), Refused("you are out" * 200, b"c" * 16)))
     assert isinstance(answer, Refused)
     assert answer.removed_from == b"c" * 16

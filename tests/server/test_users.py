@@ -129,7 +129,7 @@ def test_every_path_is_closed(tmp_path, lines, last):
 NO_CHANNEL = b"-NOPERM No permissions to access a channel"
 
 
-def test_channels_are_for_those_who_have_a_right_to_them(tmp_path):
+def test_channels_are_for_users_who_have_a_right_to_them(tmp_path):
     async def test(node, admin):
         await make_alice(admin, "&news:* &x")
         async with connected(node, "alice wonder") as client:
@@ -146,7 +146,7 @@ def test_channels_are_for_those_who_have_a_right_to_them(tmp_path):
 @pytest.mark.parametrize(
     "change", ["SETUSER alice resetchannels", "SETUSER alice -subscribe", "DELUSER alice"]
 )
-def test_who_loses_the_right_to_a_channel_hears_no_more_of_it(tmp_path, change):
+def test_a_user_who_loses_the_right_to_a_channel_hears_no_more_of_it(tmp_path, change):
     """A subscriber sends no command that would be refused."""
 
     async def test(node, admin):
@@ -196,7 +196,7 @@ def test_rights_that_were_taken_away_are_gone_for_open_connections(tmp_path):
     play(tmp_path, test)
 
 
-def test_on_a_node_without_a_password_everybody_may_become_default_with_any(tmp_path):
+def test_on_a_node_without_a_password_every_client_may_become_default_with_any(tmp_path):
     async def test(node, admin):
         await admin("ACL SETUSER alice on >wonder +acl|whoami")
         for line, reply in (("AUTH default x", b"+OK"), ("HELLO 2 AUTH default x", None)):
@@ -231,7 +231,7 @@ def test_users_can_not_take_the_places_of_default(tmp_path, password_file):
     play(tmp_path, test, password_file=password_file, max_clients=16)
 
 
-def test_passwords_can_be_changed_while_somebody_is_logged_in(tmp_path):
+def test_passwords_can_be_changed_while_the_user_is_logged_in(tmp_path):
     async def test(node, admin):
         await make_alice(admin)
         assert await admin("ACL SETUSER alice >new >new", "ACL SETUSER alice <wonder") == [b"+OK", b"+OK"]
@@ -332,7 +332,7 @@ def test_users_are_there_after_a_start_from_the_log_and_from_the_state(tmp_path)
             async with connected(node, login) as client:
                 assert await client("SET app:1 x") != b"+OK"
 
-    cluster = {1: "db1.test:8001"}  # nobody looks it up, and it is the same at both starts
+    cluster = {1: "db1.test:8001"}  # the name is never looked up, and it is the same at both starts
     play(tmp_path, before, cluster=cluster)
     play(tmp_path, after, cluster=cluster)
 
@@ -379,7 +379,7 @@ def test_a_password_gets_nowhere(tmp_path, capfd):
 
 
 @pytest.mark.parametrize(("rights", "status"), [("+@all ~*", 200), ("+@all ~app:*", 403), ("+@read ~*", 403)])
-def test_a_backup_is_for_those_who_may_read_everything(tmp_path, password_file, rights, status):
+def test_a_backup_is_for_users_who_may_read_everything(tmp_path, password_file, rights, status):
     async def test(node, admin):
         await admin(f"ACL SETUSER alice on >wonder {rights}")
         host, port = node.config.http_listen.split(":")

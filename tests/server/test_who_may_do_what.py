@@ -92,7 +92,7 @@ class Place:
         return status < 400 or status == 503
 
     async def is_believed(self, trust: PeerTrust) -> bool:
-        """Greet the node as another one would that has this to prove who it is."""
+        """Greet the node as another one would that has this to prove its identity."""
         admission = self.node._admission
         hello = msgspec.structs.replace(admission.hello(1), node_id=2, store_id=b"2" * 16)
         introduction = Introduction(trust, hello)
@@ -147,15 +147,14 @@ def test_every_cell_of_the_table_is_true(tmp_path):
             assert tried >= 17
             (peer,) = [row for row in rows() if row.port == "peer"]
             assert list(peer.cells.values()) == ["no", "no", "no", "yes"]
-            assert not await place.is_believed(
-                PeerTrust()
-            )  # nobody, and no user: a password is of no use there
+            # A peer without the secret is refused; a user's password is of no use there.
+            assert not await place.is_believed(PeerTrust())
             assert await place.is_believed(PeerTrust(secrets=Secrets(str(secret))))
 
     asyncio.run(asyncio.wait_for(run(), 100))
 
 
-def test_without_a_password_file_everybody_is_default(tmp_path):
+def test_without_a_password_file_every_client_is_default(tmp_path):
     async def run() -> None:
         async with lone_node(tmp_path / "data") as node:
             place = Place(node, None)

@@ -82,7 +82,7 @@ class TestElections:
         with pytest.raises(SafetyViolation, match="both lead term 5"):
             elections.began(2, 5)
 
-    def test_nobody_leads_a_term_twice(self):
+    def test_no_node_leads_a_term_twice(self):
         elections = ElectionSafety()
         assert elections.began(1, 5)
         elections.ended(1)

@@ -114,7 +114,7 @@ def test_a_leader_that_can_send_and_not_receive_is_replaced_without_a_storm_of_e
         assert max(cluster.term(node) for node in cluster.servers) <= term + 2
 
 
-def test_a_follower_that_can_receive_and_not_send_disturbs_nobody(seed):
+def test_a_follower_that_can_receive_and_not_send_does_not_disturb_the_cluster(seed):
     with LabCluster(3, seed=seed) as cluster:
         leader = settled(cluster)
         term, silent = cluster.term(leader), cluster.neighbour(leader, 1)
@@ -133,7 +133,7 @@ def test_two_servers_that_do_not_see_each_other_and_both_see_the_third_go_on(see
         leader = settled(cluster)
         term, cut_off = cluster.term(leader), cluster.neighbour(leader, 1)
         cluster.network.cut([(leader, cut_off), (cut_off, leader)])
-        cluster.run(5_000)  # as long as nobody writes its log is as good as any
+        cluster.run(5_000)  # as long as no client writes, its log is as good as any
         for _ in range(10):
             append(cluster, leader)
             cluster.run(500)
@@ -152,7 +152,7 @@ def test_a_ring_in_which_each_sees_another_majority_makes_progress_without_two_l
             cluster.one(3)
             cluster.run(1_000)
         assert max(cluster.term(node) for node in cluster.servers) == term, (
-            "whoever sees the leader protects it"
+            "a server that sees the leader protects it"
         )
         # No node leads any more, and all have the same log.
         for server in cluster.servers.values():
@@ -164,7 +164,7 @@ def test_a_ring_in_which_each_sees_another_majority_makes_progress_without_two_l
         assert max(cluster.term(node) for node in cluster.servers) <= term + 5
 
 
-def test_a_server_that_was_isolated_for_long_deposes_nobody_on_its_return(seed):
+def test_a_server_that_was_isolated_for_long_deposes_no_leader_on_its_return(seed):
     with LabCluster(3, seed=seed) as cluster:
         leader = settled(cluster)
         term, away = cluster.term(leader), cluster.neighbour(leader, 1)
@@ -275,7 +275,7 @@ def test_a_leader_whose_disk_takes_seconds_for_a_sync_makes_room_for_another(see
         slow.sync_us = lambda write: 1_500_000
         deadline = cluster.now_ms + 15_000
         while cluster.leads(leader):
-            assert cluster.now_ms < deadline, "it leads and everybody waits for its disk"
+            assert cluster.now_ms < deadline, "it leads and every client waits for its disk"
             append(cluster, leader)
             cluster.run(100)
         cluster.connected = set(others(cluster, leader))
@@ -356,7 +356,7 @@ def test_the_log_of_an_isolated_leader_with_busy_clients_is_bounded(seed):
         cluster.cut(leader)
         before = cluster.last_index(leader)
         calls = cluster.start_many(leader, 200, size=1_000)
-        assert cluster.leads(leader), "nobody has told it yet"
+        assert cluster.leads(leader), "no server has told it yet"
         limit = SMALL.uncommitted_bytes_max
         assert 0 < cluster.last_index(leader) - before <= limit // 1_000 + 1
         assert cluster.wait(lambda: all(call.over for call in calls), 10_000)

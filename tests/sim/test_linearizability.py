@@ -59,7 +59,7 @@ VIOLATIONS = {
     "a lost write": [put(0, 1, b"a"), get(2, 3, None)],
     "a stale read": [put(0, 1, b"a"), put(2, 3, b"b"), get(4, 5, b"a")],
     "a read that goes back": [put(0, 1, b"a"), put(2, 20, b"b"), get(3, 4, b"b"), get(5, 6, b"a")],
-    "a value that nobody wrote": [put(0, 1, b"a"), get(2, 3, b"x")],
+    "a value that no client wrote": [put(0, 1, b"a"), get(2, 3, b"x")],
     "an append that ran twice": [append(0, 1, b"a", 1), get(2, 3, b"aa")],
     "an append that was lost": [append(0, 1, b"a", 1), append(2, 3, b"b", 1)],
     "an append whose answer is too long": [append(0, 1, b"a", 2)],

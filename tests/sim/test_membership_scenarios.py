@@ -110,7 +110,7 @@ def test_a_second_change_is_refused_while_one_is_under_way(seed):
 # --------------------------------------------------------------------------------------- servers that leave
 
 
-def test_a_leader_that_is_removed_hands_over_under_load_and_serves_nobody_any_more(seed):
+def test_a_leader_that_is_removed_hands_over_under_load_and_serves_no_client_any_more(seed):
     with LabCluster(4, seed=seed) as cluster:
         leader = settled(cluster)
         staying = [node for node in cluster.servers if node != leader]
@@ -151,7 +151,7 @@ def test_the_vote_of_a_leader_that_leaves_does_not_count(seed):
         cluster.one(2)
 
 
-def test_a_server_that_was_removed_while_it_was_cut_off_disturbs_nobody_on_its_return(seed):
+def test_a_server_that_was_removed_while_it_was_cut_off_does_not_disturb_the_cluster_on_its_return(seed):
     with LabCluster(4, seed=seed) as cluster:
         leader = settled(cluster)
         gone = cluster.neighbour(leader, 1)

@@ -93,7 +93,7 @@ def test_a_reply_survives_a_snapshot_a_restart_of_all_and_an_install_on_a_wiped_
         assert all(len(counts) == 1 for counts in lab.counts.values())
 
 
-def test_a_session_ends_everywhere_at_the_same_entry_though_nobody_writes():
+def test_a_session_ends_everywhere_at_the_same_entry_though_no_client_writes():
     with Sessions() as lab:
         id = lab.open(2_000)
         assert lab.ask(2, f"ONCE {id} 1 1 INCR counter") == 1

@@ -1,4 +1,4 @@
-"""Names for the moments at which a process can end: who asks for which operation on which file.
+"""Names for the moments at which a process can end: which function asks for which operation on which file.
 
 A name is read off the code that runs, so that a step which moves or disappears takes its name along, and the
 tests that want every name to be met notice.

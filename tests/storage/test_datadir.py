@@ -249,7 +249,7 @@ def test_a_name_that_rocksdb_can_t_open_is_refused_before_anything_is_made(tmp_p
         (0o2770, 0o755, None),
     ],
 )
-def test_a_directory_that_everybody_can_use_gets_a_warning(tmp_path, directory, inner, said):
+def test_a_directory_that_every_user_can_access_gets_a_warning(tmp_path, directory, inner, said):
     path = tmp_path / "d"
     DataDirectory.open(str(path), OsFiles(), 1, CLUSTER).close()
     assert check_rights(str(path)) is None

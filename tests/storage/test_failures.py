@@ -82,7 +82,7 @@ def test_a_refused_file_operation_says_what_to_do(number):
     assert said.startswith(f"/d/META: could not write: {os.strerror(number)}; ")
 
 
-def test_a_cause_that_nobody_knows_is_named():
+def test_an_unknown_cause_is_named():
     assert str(failure("read", "/d", OSError(errno.ELOOP, "loops"))) == "/d: could not read: loops"
 
 

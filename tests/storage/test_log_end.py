@@ -110,7 +110,7 @@ def test_the_end_is_due_after_a_write_and_not_before_the_next_one(log):
     assert bound(log.memory) == LogEnd(2, 4)
     write = log.plan(entry(33))
     log.wal.execute(write)
-    assert not log.wal.end_due, "it is durable, but nobody has been told"
+    assert not log.wal.end_due, "it is durable, but that has not been reported yet"
     log.wal.complete(write)
     assert log.wal.end_due
 

@@ -428,8 +428,8 @@ def test_a_hard_state_that_goes_back_is_damage(log, state):
 @pytest.mark.parametrize(
     "fields",
     [
-        (1, 1, 9, 5, 9),  # a kind that nobody knows
-        (1, 2**63, 9, 5, 1),  # a term that nobody reaches
+        (1, 1, 9, 5, 9),  # an unknown kind
+        (1, 2**63, 9, 5, 1),  # a term that no node reaches
         (1, 1, 9, 2**63, 3),  # a membership at an impossible time
     ],
 )

@@ -138,7 +138,7 @@ def test_users_and_libraries_come_back(tmp_path):
     store.close()
 
 
-def test_every_node_is_somebody_new_and_knows_its_backup(file, tmp_path):
+def test_every_node_has_a_new_identity_and_knows_its_backup(file, tmp_path):
     run(file, tmp_path / "4", 4)
     run(file, tmp_path / "5", 5)
     one, other = meta(tmp_path / "4"), meta(tmp_path / "5")

@@ -72,7 +72,7 @@ def test_a_system_that_reserves_nothing_gets_zeros(maker, files, monkeypatch):
     assert len(files.content("/w/spare.tmp")) == FILL_BYTES
 
 
-def test_who_needs_a_segment_does_not_wait_for_the_rest_of_the_zeros(maker, files):
+def test_a_writer_that_needs_a_segment_does_not_wait_for_the_rest_of_the_zeros(maker, files):
     filling, go = threading.Event(), threading.Event()
 
     def slow(text):
@@ -104,14 +104,14 @@ def test_who_needs_a_segment_does_not_wait_for_the_rest_of_the_zeros(maker, file
     assert len(files.content(path)) == 3 * FILL_BYTES
 
 
-def test_who_fills_a_file_may_rest_after_each_step(maker):
+def test_the_thread_that_fills_a_file_may_rest_after_each_step(maker):
     """Clients wait for the log's syncs, and those for whatever else the disk has to do."""
     filled = []
     maker.prepare(2 * FILL_BYTES, filled.append)
     assert filled == [0.5, 1.0]
 
 
-def test_who_needs_a_segment_waits_for_the_one_being_filled(maker, files):
+def test_a_writer_that_needs_a_segment_waits_for_the_one_being_filled(maker, files):
     filling, go = threading.Event(), threading.Event()
 
     def slow(text):

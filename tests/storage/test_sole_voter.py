@@ -165,7 +165,7 @@ def test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_
     assert (found.held.index, found.held.term) == (7, TERM)
     assert found.recovered.hard_state == HardState(TERM, 0, 7)
     assert (found.recovered.first_index, found.recovered.last_index) == (8, 7)
-    assert found.recovered.memberships == ()  # nobody who joins is ever sent the old ones
+    assert found.recovered.memberships == ()  # a joining node is never sent the old ones
     assert (found.meta.cluster_id, found.meta.store_id) == (NEW_ID, node.store_id)
     assert look(node.path).unfit == ""
 
@@ -178,7 +178,7 @@ def test_what_a_session_did_is_not_done_again(node):
     assert found.data[b"k"] == b"once"
 
 
-def test_who_is_removed_can_not_run_anything_and_who_stays_goes_on_where_it_was(node):
+def test_a_removed_node_can_not_run_anything_and_the_survivor_goes_on_where_it_was(node):
     recover(node.path)
     assert [row[:3] for row in Started(node.path).held.origins] == [(1, 1, 4)]
 
@@ -218,7 +218,7 @@ def test_a_second_recovery_remembers_the_first(node):
     assert Started(node.path).configuration == new
 
 
-def test_who_was_removed_before_stays_removed_and_who_was_being_added_is(tmp_path):
+def test_removed_nodes_stay_removed_and_nodes_that_were_being_added_are_removed(tmp_path):
     old = Configuration(
         voters=(1, 4), outgoing=(1, 2), learners=(5,), removed=(3,), members=CLUSTER.members, cluster_id=b"c"
     )

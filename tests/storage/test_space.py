@@ -61,7 +61,7 @@ def test_a_removed_file_shrinks_step_by_step_when_its_name_is_durably_gone(
     assert freed_at_sync == [0]
 
 
-def test_what_somebody_else_removes_is_freed_in_steps(tmp_path: Path, freed: list[int]) -> None:
+def test_a_file_that_other_code_removes_is_freed_in_steps(tmp_path: Path, freed: list[int]) -> None:
     (tmp_path / "1.sst").write_bytes(CONTENT)
     (tmp_path / "other").write_bytes(CONTENT)
     keeper = SpaceKeeper(str(tmp_path), ".sst", 10)
@@ -93,7 +93,7 @@ def test_a_file_that_another_process_reads_stays_whole(tmp_path: Path, freed: li
     assert not freed
 
 
-def test_a_file_that_is_being_freed_is_gone_for_whoever_comes_then(tmp_path: Path) -> None:
+def test_a_file_that_is_being_freed_is_gone_for_a_new_reader(tmp_path: Path) -> None:
     """Its name may be there for a moment after it was opened."""
     path = tmp_path / "1.sst"
     path.write_bytes(CONTENT)

@@ -65,14 +65,14 @@ def test_what_a_longer_log_has_that_can_not_be_used_is_not_promised_to_be_kept()
     assert judge([one(1, 7, 4, configuration=FOUR), damaged]).silent_majority
 
 
-def test_a_majority_of_which_nobody_can_be_elected_is_none():
+def test_a_majority_in_which_no_node_can_be_elected_is_none():
     """Node 2 refuses its vote to node 1, and can't campaign without its state."""
     judgement = judge([one(1, 7, 4), one(2, 9, 4, unfit="its state is lost")])
     assert not judgement.majority
     assert judge([one(1, 9, 4), one(2, 9, 4, unfit="its state is lost")]).majority
 
 
-def test_nobody_is_chosen_when_nobody_is_fit():
+def test_no_survivor_is_chosen_when_none_is_fit():
     judgement = judge([one(1, 7, 4, unfit="x"), Survivor("d", whole=False, unfit="y")])
     assert judgement.chosen is None
     assert judgement.longer == []
@@ -135,7 +135,7 @@ def test_a_survivor_that_knows_more_to_be_committed_than_the_chosen_log_has_is_a
     assert not judge([one(1, 9, 2, commit=7), one(2, 7, 3)]).contradicting
 
 
-def test_the_term_is_the_greatest_that_anybody_knows():
+def test_the_term_is_the_greatest_that_any_survivor_knows():
     assert judge([one(1, 9, 2), one(2, 1, 1, knows=70)]).term == 70
 
 
@@ -218,7 +218,7 @@ def test_an_applied_entry_is_committed_and_its_configuration_may_be_in_the_state
     assert (found.commit, found.applied, found.configuration, found.unfit) == (5, 5, CLUSTER, "")
 
 
-def test_a_directory_in_which_nobody_has_started_is_worth_nothing(tmp_path):
+def test_a_directory_in_which_no_node_has_started_is_worth_nothing(tmp_path):
     (tmp_path / "d").mkdir()
     found = survivor(inspect(str(tmp_path / "d")))
     assert (found.node, found.whole, found.unfit) == (0, False, "no node has started here")

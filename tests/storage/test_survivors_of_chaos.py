@@ -53,9 +53,9 @@ def test_whatever_is_lost_a_recovery_keeps_what_it_promises_to_keep():
         chaos = Chaos(seed, TINY if seed % 2 else FAST)
         cluster, random = chaos.cluster, Random(seed)
         chaos.run(random.randint(20, 600))
-        everybody = list(cluster.servers.values())
+        all_servers = list(cluster.servers.values())
         for _ in range(SUBSETS):
-            some = random.sample(everybody, random.randint(1, len(everybody)))
+            some = random.sample(all_servers, random.randint(1, len(all_servers)))
             judgement = judge([survivor(server, cluster.configuration, random) for server in some])
             if judgement.chosen is None:
                 continue

@@ -86,7 +86,7 @@ def test_few_files_are_held_open_however_many_are_written(merging: Merging) -> N
         assert merging.open_files <= FOLLOWED_MAX + 1
 
 
-def test_nothing_is_held_when_nobody_writes_any_more(merging: Merging) -> None:
+def test_no_file_is_held_open_after_the_writing_has_ended(merging: Merging) -> None:
     merging.write("new.sst", 1)
     until(lambda: merging.open_files == 1)
     merging.goes_on.clear()

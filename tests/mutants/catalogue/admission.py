@@ -1,4 +1,4 @@
-"""Who is who: data directories, hellos and what the log knows of them (rule W5)."""
+"""Identities of nodes: data directories, hellos and what the log knows of them (rule W5)."""
 
 from mutants.catalogue.mutant import scripted
 

@@ -1,4 +1,4 @@
-"""Elections: votes, campaigns, and who may take part (Raft paper, 5.2 and 5.4.1; rules M1, M3, W5)."""
+"""Elections: votes, campaigns, and which nodes take part (Raft paper, 5.2 and 5.4.1; rules M1, M3, W5)."""
 
 from mutants.catalogue.mutant import COUPS, mutant, scripted
 
@@ -172,7 +172,7 @@ ELECTION = (
     scripted(
         "a returning node raises its term without asking",
         "thesis 9.6",
-        "raft/test_paper.py::test_9_6_an_isolated_server_does_not_raise_its_term_and_disturbs_nobody_on_return",
+        "raft/test_paper.py::test_9_6_an_isolated_server_keeps_its_term_and_deposes_no_leader_on_return",
         ("raft.election:campaign", "if is_quorum_of(core.halves, (core.id,)):", "if True:"),
     ),
     scripted(
@@ -186,7 +186,7 @@ ELECTION = (
         ),
     ),
     scripted(
-        "a leader that hears nobody stays one",
+        "a leader that hears no follower stays one",
         "scenario 11",
         "raft/test_scenarios.py::test_11_a_leader_in_the_minority_acknowledges_nothing_and_steps_down",
         ("raft.replication:tick", "if not is_quorum(core.halves, live):", "if False:"),

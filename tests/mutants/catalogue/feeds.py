@@ -30,7 +30,7 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "who stops waiting leaves a command that takes an element",
+        "a client that stops waiting leaves a command that takes an element",
         "P2",
         40,
         ("replica.waiters:Waiters.forget", "None if waiter.under_way else waiter.reply", "waiter.reply"),
@@ -166,7 +166,7 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "who follows keys sleeps through a change",
+        "a client that follows keys sleeps through a change",
         "S4",
         20,
         (

@@ -31,8 +31,8 @@ PORTS = (
         ),
     ),
     guard(
-        "a port with TLS that knows nobody says nothing",
-        "server/test_protection.py::test_tls_that_knows_nobody_is_said",
+        "a port with TLS and no client authentication gives no warning",
+        "server/test_protection.py::test_tls_without_client_authentication_gets_a_warning",
         ("server.security.protection:check", "elif not knows_clients(config):", "elif False:"),
     ),
     guard(
@@ -52,17 +52,17 @@ PORTS = (
     ),
     guard(
         "a backup needs no password",
-        "server/test_users.py::test_a_backup_is_for_those_who_may_read_everything",
+        "server/test_users.py::test_a_backup_is_for_users_who_may_read_everything",
         ("server.observability.access:Access.log_in", "if logins is None or not self.asks:", "if True:"),
     ),
     guard(
-        "who is deleted gets a backup",
-        "server/test_http.py::test_who_loses_the_right_to_a_backup_gets_no_more_of_it",
+        "a deleted user gets a backup",
+        "server/test_http.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
         ("server.security.accounts:Accounts.refuse", "self.users.find(*who)", "self.users.get(who[0])"),
     ),
     guard(
         "a backup that has begun goes on whatever right is taken away",
-        "server/test_http.py::test_who_loses_the_right_to_a_backup_gets_no_more_of_it",
+        "server/test_http.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
         ("server.observability.http:_send", "if refuse() is not None:", "if False:"),
     ),
 )
@@ -74,7 +74,7 @@ PEERS = (
         ("server.peers.trust:PeerTrust.objection", "names_node(certificate, node)", "certificate"),
     ),
     guard(
-        "a hello goes to whoever is at a node's address",
+        "a hello goes to any listener at a node's address",
         "server/test_peers_tls.py::test_a_listener_with_a_wrong_certificate_hears_no_hello_and_it_is_said",
         (
             "server.peers.trust:PeerTrust.check_target",
@@ -139,7 +139,7 @@ PEERS = (
 TLS = (
     guard(
         "a client needs no certificate",
-        "server/test_tls_listener.py::test_who_shows_no_certificate_does_not_get_as_far_as_a_word",
+        "server/test_tls_listener.py::test_a_client_without_a_certificate_is_closed_before_it_is_heard",
         (
             "server.security.certificates:_make_for_clients",
             "accepting.verify_mode = CLIENT_CERTIFICATES[client_certificates]",
@@ -179,8 +179,8 @@ TLS = (
         ),
     ),
     guard(
-        "a key that everybody can read is taken",
-        "server/test_certificates.py::test_a_key_that_everybody_can_read_is_refused",
+        "a world-readable key is accepted",
+        "server/test_certificates.py::test_a_world_readable_key_is_refused",
         (
             "server.security.certificates:Files.check_private",
             "if warning := check_private(",
@@ -188,8 +188,8 @@ TLS = (
         ),
     ),
     guard(
-        "a password file that everybody can read is taken",
-        "test_password_file.py::test_a_file_that_everybody_may_use_is_refused_with_the_remedy",
+        "a world-readable password file is accepted",
+        "test_password_file.py::test_a_world_readable_or_group_writable_file_is_refused_with_the_remedy",
         ("text_file:check_private", "if mode & (stat.S_IROTH | stat.S_IWOTH | stat.S_IWGRP):", "if False:"),
     ),
     guard(
@@ -201,7 +201,7 @@ TLS = (
 
 BEFORE_A_LOG_IN = (
     guard(
-        "who has not logged in is served",
+        "a client that has not logged in is served",
         "server/test_login_connection.py::test_what_is_answered_before_a_log_in",
         (
             "server.clients.listener:Listener.protocol",
@@ -225,7 +225,7 @@ BEFORE_A_LOG_IN = (
     ),
     guard(
         "a stranger may send without an end",
-        "server/test_login_connection.py::test_who_says_too_much_before_a_log_in_is_closed",
+        "server/test_login_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
         (
             "server.clients.login_connection:LoginConnection.data_received",
             "if self._received > INPUT_BYTES_MAX:",
@@ -234,7 +234,7 @@ BEFORE_A_LOG_IN = (
     ),
     guard(
         "a stranger is answered without an end",
-        "server/test_login_connection.py::test_who_says_too_much_before_a_log_in_is_closed",
+        "server/test_login_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
         (
             "server.clients.login_connection:LoginConnection._write",
             "if self._sent > OUTPUT_BYTES_MAX:",
@@ -243,7 +243,7 @@ BEFORE_A_LOG_IN = (
     ),
     guard(
         "a stranger may stay",
-        "server/test_login_connection.py::test_who_does_not_log_in_is_closed_after_a_while",
+        "server/test_login_connection.py::test_a_client_that_does_not_log_in_is_closed_after_a_while",
         (
             "server.clients.login_connection:LoginConnection.connection_made",
             "call_later(LOGIN_SECONDS_MAX, self.drop)",
@@ -252,7 +252,7 @@ BEFORE_A_LOG_IN = (
     ),
     guard(
         "strangers take all places",
-        "server/test_login_connection.py::test_those_who_say_nothing_take_a_share_of_the_places_and_make_room",
+        "server/test_login_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
         (
             "server.clients.strangers:Strangers.add",
             "len(self._connections) >= self._max or not has_room",
@@ -260,8 +260,8 @@ BEFORE_A_LOG_IN = (
         ),
     ),
     guard(
-        "strangers who say nothing keep others out",
-        "server/test_login_connection.py::test_those_who_say_nothing_take_a_share_of_the_places_and_make_room",
+        "silent connections keep other clients out",
+        "server/test_login_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
         ("server.clients.strangers:Strangers.add", "idle.drop()", "return False"),
     ),
     guard(
@@ -285,7 +285,7 @@ BEFORE_A_LOG_IN = (
     ),
     guard(
         "a user who has logged in may guess for ever",
-        "server/test_login_connection.py::test_one_who_has_logged_in_has_few_guesses_as_well",
+        "server/test_login_connection.py::test_a_client_that_has_logged_in_has_few_guesses_as_well",
         (
             "server.clients.authentication:_checked",
             "if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:",
@@ -302,7 +302,7 @@ BEFORE_A_LOG_IN = (
         ),
     ),
     guard(
-        "who has logged out has the limits of a client",
+        "a connection that has logged out keeps the limits of a logged-in client",
         "server/test_login_connection.py::test_after_a_reset_the_limits_are_those_of_a_stranger",
         (
             "server.clients.connection:ClientConnection._become_stranger",
@@ -342,7 +342,7 @@ PASSWORDS = (
     ),
     guard(
         "an address may guess as fast as it likes",
-        "server/test_logins.py::test_an_address_that_guesses_has_to_pause_and_everybody_known_gets_in",
+        "server/test_logins.py::test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in",
         (
             "server.security.logins:Logins._refuse",
             "if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:",
@@ -360,8 +360,8 @@ PASSWORDS = (
         ("server.security.logins:Logins._is_known", "self._known.get(key) in hashes", "key in self._known"),
     ),
     guard(
-        "a password that is taken away while it is checked lets somebody in",
-        "server/test_logins.py::test_a_password_that_is_changed_while_it_is_checked_lets_nobody_in",
+        "a password that is taken away while it is checked lets a client in",
+        "server/test_logins.py::test_a_password_that_is_changed_while_it_is_checked_lets_no_client_in",
         ("server.security.logins:Logins._checked", " and kept in self.accounts.hashes(check.user)", ""),
     ),
     guard(

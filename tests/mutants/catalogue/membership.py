@@ -34,7 +34,7 @@ MEMBERSHIP = (
         ("raft.membership:_check_settled", "if core.log.commit_index < leader.first_index:", "if False:"),
     ),
     mutant(
-        "only who began a change ends it",
+        "only the leader that began a change ends it",
         "M2",
         100,
         (
@@ -52,7 +52,7 @@ MEMBERSHIP = (
         ("raft.membership:lacking", "if len(voters) - len(silent) >= quorum:", "if True:"),
     ),
     scripted(
-        "who was not heard in this term counts as alive",
+        "a voter that was not heard in this term counts as alive",
         "scenario 65",
         "raft/test_membership.py::test_a_voter_that_a_new_leader_has_not_heard_yet_does_not_count_as_alive",
         ("raft.membership:_alive", "peer.clock_offset is not None and ", ""),
@@ -70,19 +70,19 @@ MEMBERSHIP = (
         ("raft.membership:_caught_up", "return caught_up and bound and", "return caught_up and"),
     ),
     scripted(
-        "who left is not told",
+        "a removed node is not told",
         "M1",
         f"{SCRIPTS}[change_removes_a_node]",
         ("raft.replication:maybe_commit", "if core.configurations.gone != gone:", "if False:"),
     ),
     scripted(
-        "who was removed goes on to campaign",
+        "a removed node goes on to campaign",
         "M1",
         f"{SCRIPTS}[change_removes_a_node]",
         ("raft.core:Core.may_campaign", " and not self.removed", ""),
     ),
     scripted(
-        "who was removed votes",
+        "a removed node votes",
         "M1",
         "raft/test_membership.py::test_a_node_that_was_told_of_its_removal_neither_votes_nor_campaigns",
         ("raft.core:Core.may_grant", " and not self.removed", ""),
@@ -90,7 +90,7 @@ MEMBERSHIP = (
     scripted(
         "a leader that is to leave hands over to another one that is",
         "thesis 4.2.2",
-        "raft/test_membership.py::test_a_leader_that_leaves_hands_over_to_one_who_stays",
+        "raft/test_membership.py::test_a_leader_that_leaves_hands_over_to_a_node_that_stays",
         ("raft.handover:_best", "if peer.id in core.configuration.voters and", "if peer.votes and"),
     ),
     scripted(

@@ -15,7 +15,7 @@ READS = (
         first=21,
     ),
     mutant(
-        "a leader reads without asking anybody",
+        "a leader reads without asking a quorum",
         "R2",
         150,
         ("raft.reads:_arrive", "if is_quorum_of(core.halves, (core.id, read.source)):", "if True:"),
@@ -144,7 +144,7 @@ READS = (
         ),
     ),
     scripted(
-        "nobody asks how old the state is while nobody reads",
+        "a node without reads does not ask how old its state is",
         "R4",
         "sim/test_staleness.py::"
         "test_a_follower_cut_off_from_the_leader_reports_a_growing_bound_and_then_refuses",

@@ -53,7 +53,7 @@ REPLICA = (
     scripted(
         "a client is answered with what a copy of its node has written",
         "P2",
-        "replica/test_replica.py::test_rule_p2_nobody_is_answered_with_what_a_copy_of_the_node_has_written",
+        "replica/test_replica.py::test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote",
         ("replica.executor:Executor._apply_commands", "if own is None:", "if outcome.boot > self.boot:"),
     ),
     mutant(

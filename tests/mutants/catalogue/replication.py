@@ -203,7 +203,7 @@ REPLICATION = (
     scripted(
         "voters change in one step",
         "M2",
-        "raft/test_replication.py::test_a_change_that_could_split_the_quorum_stops_the_one_who_asks_for_it",
+        "raft/test_replication.py::test_a_change_that_could_split_the_quorum_stops_the_node_that_proposes_it",
         ("raft.configuration:change_fault", "if not legal:", "if False:"),
     ),
     scripted(

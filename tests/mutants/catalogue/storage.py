@@ -207,7 +207,7 @@ STORAGE = (
         ("storage.sole_voter:successor", "cluster_id=cluster_id", "cluster_id=old.cluster_id"),
     ),
     scripted(
-        "a recovery forgets who was a member",
+        "a recovery forgets the former members",
         "M4",
         "storage/test_sole_voter.py::test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_log",
         ("storage.sole_voter:successor", "{*old.removed, *old.everyone()}", "{*old.removed}"),

@@ -17,7 +17,7 @@ USERS = (
         focus=AT_WORK,
     ),
     scripted(
-        "everybody reads as the operator",
+        "every user reads as the operator",
         "S7",
         "server/test_guards.py::test_everything_for_the_replica_says_whose_it_is",
         ("server.clients.command_group:CommandGroup.sign", "(position, sign + argv)", "(position, argv)"),
@@ -32,7 +32,7 @@ USERS = (
     scripted(
         "a new user has the connections of a former one",
         "S7",
-        "kv/test_users.py::test_who_is_deleted_and_made_again_is_somebody_else",
+        "kv/test_users.py::test_a_user_who_is_deleted_and_made_again_is_a_different_user",
         ("kv.users:Users.find", " and account.user.born == born", ""),
     ),
     scripted(
@@ -48,7 +48,7 @@ USERS = (
         ("kv.execution:run_inside", "if space.asker is not None and", "if False and"),
     ),
     scripted(
-        "a session is open to everybody who knows its id",
+        "a session is open to every user who knows its id",
         "S2",
         "kv/test_users.py::test_a_session_is_there_for_its_user_alone",
         ("kv.sessions:Sessions._living", "session.owner != self.asker or ", ""),
@@ -66,7 +66,7 @@ USERS = (
         ("server.clients.command_group:CommandGroup.sign", "self.asker = user, born, self.database", "pass"),
     ),
     scripted(
-        "anybody may change the members",
+        "any user may change the members",
         "S7",
         "server/test_guards.py::test_what_does_not_go_through_the_state_machine_is_refused_here",
         ("server.clients.guards:Guard.sort", "account.refuse(argv)", "None"),
@@ -122,17 +122,17 @@ USERS = (
     scripted(
         "a part of the keys is enough for a backup",
         "S7",
-        "server/test_users.py::test_a_backup_is_for_those_who_may_read_everything",
+        "server/test_users.py::test_a_backup_is_for_users_who_may_read_everything",
         ("kv.rights:Rights.refuse", "if name == BACKUP and not self._all_keys:", "if False:"),
     ),
     scripted(
-        "who is switched off goes on",
+        "a user who is switched off goes on",
         "S7",
-        "kv/test_users.py::test_who_is_switched_off_may_do_nothing",
+        "kv/test_users.py::test_a_user_who_is_switched_off_may_do_nothing",
         ("kv.users:Account.refuse", " if self.user.on else USER_GONE", ""),
     ),
     scripted(
-        "who is deleted keeps the connection",
+        "a deleted user keeps the connection",
         "S7",
         "server/test_guards.py::test_a_user_who_is_gone_loses_the_connection_with_the_next_command",
         ("server.clients.guards:Guard.sort", "group.closing = True", "pass"),
@@ -238,7 +238,7 @@ USERS = (
         ("kv.sessions:Sessions.end_former", "if share is None or not self.by_user:", "if True:"),
     ),
     scripted(
-        "anybody ends any session",
+        "any user ends any session",
         "S2",
         "kv/test_sessions_of_users.py::test_the_operator_ends_any_session_and_others_only_their_own",
         ("kv.sessions:Sessions.close", "(self.by_user and not self.asker)", "self.by_user"),
@@ -257,15 +257,15 @@ USERS = (
         ("kv.execution:run_inside", "if space.level < TYPES:", "if False:"),
     ),
     scripted(
-        "whoever has a right to PUBLISH uses every channel",
+        "a user with a right to PUBLISH uses every channel",
         "S7",
-        "server/test_users.py::test_channels_are_for_those_who_have_a_right_to_them",
+        "server/test_users.py::test_channels_are_for_users_who_have_a_right_to_them",
         ("kv.rights:Rights.refuse", "if command.name in _CHANNELS and", "if False and"),
     ),
     scripted(
-        "who is deleted hears what is published",
+        "a deleted user hears what is published",
         "S7",
-        "server/test_users.py::test_who_loses_the_right_to_a_channel_hears_no_more_of_it",
+        "server/test_users.py::test_a_user_who_loses_the_right_to_a_channel_hears_no_more_of_it",
         (
             "server.clients.registry:ClientRegistry.may_give",
             "if client.user == DEFAULT or self.logins is None:",

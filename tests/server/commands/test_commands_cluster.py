@@ -22,7 +22,7 @@ def hosts(ask):
     return [host.decode() for host, *_ in nodes]
 
 
-def test_slots_lists_everybody_the_leader_first(ask):
+def test_slots_lists_every_node_the_leader_first(ask):
     assert ask("CLUSTER", "SLOTS") == [[0, 16383, node_entry(2), node_entry(1), node_entry(3)]]
 
 

@@ -103,7 +103,7 @@ def test_where_default_needs_no_password_any_one_is_right_with_its_name(ask, cli
     assert ask("AUTH", "a", "b", "c") == "-ERR syntax error"
 
 
-def test_a_command_of_somebody_else_is_unknown_here(ask):
+def test_a_command_that_is_handled_elsewhere_is_unknown_here(ask):
     assert ask("GET", "a").startswith("-ERR unknown command 'GET', with args beginning with: 'a' ")
     assert ask("b\r\n-ERR x").startswith("-ERR unknown command 'b  -ERR x', with args")
 

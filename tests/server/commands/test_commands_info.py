@@ -109,7 +109,7 @@ def test_during_an_election_the_last_leader_is_named_without_a_link(ask, node):
     assert (facts["master_host"], facts["master_link_status"]) == ("10.0.0.2", "down")
 
 
-def test_before_the_first_election_nobody_is_named(ask, node):
+def test_before_the_first_election_no_leader_is_named(ask, node):
     node.becomes(role="follower", leader=0, last_leader=0)
     assert ask("ROLE") == [b"slave", b"", 0, b"connect", 49]
     assert info(ask, "replication")["master_link_status"] == "down"

@@ -36,7 +36,7 @@ def test_status_tells_the_state_of_this_node(ask):
     )
 
 
-def test_members_tells_who_and_where(ask, node):
+def test_members_lists_the_nodes_and_their_addresses(ask, node):
     node.becomes(
         configuration=Configuration(voters=(1, 2), learners=(3,), members=node.now.configuration.members),
         connected=frozenset({2}),

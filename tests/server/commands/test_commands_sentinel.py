@@ -33,7 +33,7 @@ def test_while_no_leader_is_heard_the_node_that_is_asked_names_itself(ask, node,
     assert address(ask) == [b"10.0.0.1", b"7001"]
 
 
-def test_a_node_without_a_majority_names_nobody_so_that_clients_ask_the_next_one(ask, node):
+def test_a_node_without_a_majority_names_no_master_so_that_clients_ask_the_next_one(ask, node):
     node.becomes(leader=0, connected=frozenset())
     assert address(ask) == "null array"
     assert states([ask("SENTINEL", "master", "mymaster")])["mymaster"]["is_sdown"]

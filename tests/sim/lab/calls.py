@@ -150,7 +150,7 @@ class Calls:
             self._note(call, result, self._cluster.scheduler.now_us / 1e6)
             self._end(call, Fate.DONE)
         elif reply.text.startswith(DEFINITE):
-            self._end(call, Fate.REFUSED)  # if it did happen, the ledger finds a value of nobody
+            self._end(call, Fate.REFUSED)  # if it did happen, the ledger finds a value that no call wrote
         elif reply.text.startswith(b"UNKNOWN"):
             self._lose(call)
         else:

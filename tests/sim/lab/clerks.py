@@ -31,7 +31,7 @@ class Clerk:
         self._servers = list(servers or lab.servers)
         """Those that it can reach."""
         self._repeats_puts = repeats_puts
-        """Put once more when the outcome is open: for who writes a key alone, and knows no other way."""
+        """Put once more when the outcome is open: for a key's only writer, which has no other way."""
         self._server = lab.rng.choice(self._servers)
 
     def ask(self, action: Action, key: bytes, argument: bytes, then: Callable[[Call], None]) -> None:

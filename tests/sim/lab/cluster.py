@@ -48,7 +48,7 @@ KEY = b"log"
 
 
 class Script(Nemesis):
-    """Lets nothing happen that the script does not say: who ends stays down."""
+    """Lets nothing happen that the script does not say: a server that ends stays down."""
 
     def ended(self, server: Server) -> None:
         if self._stopped:
@@ -200,7 +200,7 @@ class LabCluster(World):
         return replica is not None and replica.node.role is Role.LEADER
 
     def leader(self) -> NodeId | None:
-        """Return who leads the newest term among the connected servers."""
+        """Return the leader of the newest term among the connected servers."""
         leaders = {self.term(node): node for node in sorted(self.connected) if self.leads(node)}
         return leaders[max(leaders)] if leaders else None
 
@@ -213,7 +213,7 @@ class LabCluster(World):
             assert len(set(terms)) == len(terms), f"{leaders} lead terms {terms}"
             if leaders:
                 return leaders[terms.index(max(terms))]
-        raise AssertionError(f"nobody of {sorted(self.connected)} leads")
+        raise AssertionError(f"none of the servers {sorted(self.connected)} leads")
 
     def check_terms(self) -> Term:
         """Return the term that all connected servers agree on."""

@@ -121,7 +121,7 @@ def test_concurrent_starts_in_one_term_all_commit(seed):
         assert lab.check_terms() == term
 
 
-def test_rejoin_of_a_leader_with_entries_that_nobody_has(seed):
+def test_rejoin_of_a_leader_with_entries_that_no_other_server_has(seed):
     """Rejoin: three entries of a cut off leader give way to the log of the others."""
     with LabCluster(3, seed=seed) as lab:
         lab.one(3)

@@ -23,7 +23,7 @@ def test_one_fails_without_a_quorum():
         lab.one(2)
 
 
-def test_a_leader_is_missed_when_nobody_is_connected_to_a_quorum():
+def test_a_leader_is_missed_when_no_server_is_connected_to_a_quorum():
     lab = started(3)
     lab.partition({1}, {2}, {3})
     lab.run(2_000)
@@ -31,7 +31,7 @@ def test_a_leader_is_missed_when_nobody_is_connected_to_a_quorum():
         lab.check_one_leader()
 
 
-def test_who_crashes_stays_down_until_restarted():
+def test_a_server_that_crashes_stays_down_until_restarted():
     lab = started(3)
     lab.crash(2)
     lab.run(5_000)
@@ -69,7 +69,7 @@ def test_the_end_finds_what_a_client_was_told_and_is_not_there():
         lab.finish()
 
 
-def test_a_log_that_nobody_lets_go_is_too_long():
+def test_a_log_that_is_never_compacted_is_too_long():
     lab = started(3)
     for _ in range(60):
         lab.one(3, size=700)

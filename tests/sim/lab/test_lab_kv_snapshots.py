@@ -101,7 +101,7 @@ def test_snapshot_unreliable_recover(seed):
 def test_snapshot_unreliable_recover_concurrent_partition(seed):
     """SnapshotUnreliableRecoverConcurrentPartition.
 
-    A minority misses little here in a second of this network, so nobody has to need a state.
+    A minority misses little here in a second of this network, so it may be that no server needs a state.
     """
     run_generic(seed, 5, 5, LOSSY, snapshots=True, unreliable=True, crash=True, partitions=True)
 

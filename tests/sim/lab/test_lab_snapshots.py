@@ -22,7 +22,7 @@ def burst(lab: LabCluster) -> int:
     return INTERVAL // 2 + lab.rng.randrange(INTERVAL)
 
 
-def test_snapshot_basic_nobody_who_keeps_up_is_sent_a_state(seed):
+def test_snapshot_basic_no_server_that_keeps_up_is_sent_a_state(seed):
     """SnapshotBasic: 30 times 5 to 14 commands and one; the log is let go and no state travels."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:
         lab.one(3, size=SIZE)
@@ -39,7 +39,7 @@ def test_snapshot_basic_nobody_who_keeps_up_is_sent_a_state(seed):
 def run_snapshots(seed: int, *, unreliable: bool = False, crash: bool = False) -> None:
     """Let servers miss commands, whose log may be gone when they return.
 
-    In every third round it is the leader who is away, else a follower. Not every round is long enough for the
+    In every third round the leader is away, else a follower. Not every round is long enough for the
     log to be gone; that a server did need the state is demanded of a third of all rounds.
     """
     with LabCluster(3, unreliable=unreliable, snapshots=True, seed=seed) as lab:
@@ -68,7 +68,7 @@ def run_snapshots(seed: int, *, unreliable: bool = False, crash: bool = False) -
         assert lab.installs >= ITERATIONS // 3
 
 
-def test_snapshot_install_by_who_was_cut_off(seed):
+def test_snapshot_install_by_a_server_that_was_cut_off(seed):
     """SnapshotInstall."""
     run_snapshots(seed)
 
