@@ -30,15 +30,21 @@ from pathlib import Path
 
 import hiredis
 
-from balsadb.errors import BalsaError
 from balsadb.testing import LocalCluster
-from harness import BenchError, Machine, leave_on_signals, pack_command, resp_call, run_output, split_address
-from loads import VALUE_BYTES, Writers
+from harness import (
+    BenchError,
+    Machine,
+    pack_command,
+    resp_call,
+    run_main,
+    run_output,
+    split_address,
+)
+from loads import VALUE_BYTES, fill
 from report import print_rows
 from systems import Ours
 
 P99_RATIO_MAX = 1.2
-FILL_SECONDS = 900.0
 ANSWER_SECONDS = 10.0
 RESTORE_SECONDS = 300.0
 COUNTER = "backups:count"
@@ -87,7 +93,7 @@ class Client:
         writer.close()
 
     def _next(self) -> bytes:
-        key = f"key:{random.randrange(self._keys):012d}"  # as `Writers` names them
+        key = f"key:{random.randrange(self._keys):012d}"  # as `fill` names them
         return pack_command("GET", key) if random.random() < 0.5 else pack_command("SET", key, VALUE)
 
 
@@ -199,7 +205,6 @@ def parse_options() -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
         for line in Machine.inspect(directory).lines():
@@ -208,7 +213,7 @@ def main() -> int:
         saved.mkdir()
         settings = {"backup-dir": str(saved), "backup-every": f"{options.every}s", "backup-keep": 10_000}
         with Ours(directory / "nodes", settings=settings) as ours:
-            Writers(ours.leader_address(), iter(range(options.keys)), together=True).wait(FILL_SECONDS)
+            fill(ours.leader_address(), range(options.keys))
             ours.rest()
             began = time.time()
             clients, counter = load(ours.cluster.servers, options)
@@ -218,9 +223,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"backups: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

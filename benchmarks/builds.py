@@ -15,16 +15,14 @@ from __future__ import annotations
 import argparse
 import asyncio
 import statistics
-import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import uvloop
 
-from balsadb.errors import BalsaError
 from failover import Failover
-from harness import BenchError, Machine, leave_on_signals, run_output
+from harness import BenchError, Machine, run_main, run_output
 from report import Cell, print_rows
 from systems import START_SECONDS, Ours
 from throughput import CLIENTS, OursBench, plan
@@ -96,7 +94,6 @@ def main() -> int:
     parser.add_argument("--kills", type=int, default=0, help="of each leader after each start")
     parser.add_argument("--only", nargs="+", default=[""], help="only cells whose name holds one of these")
     options = parser.parse_args()
-    leave_on_signals()
     planned = plan(CLIENTS, ("leader", "spread"))
     cells = [cell for cell in planned if any(part in cell.label for part in options.only)]
     measured: dict[str, list[Pair]] = {}
@@ -109,9 +106,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"builds: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

@@ -13,7 +13,6 @@ from __future__ import annotations
 import argparse
 import json
 import statistics
-import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from html import escape
@@ -21,7 +20,7 @@ from math import ceil, floor, log10
 from pathlib import Path
 from typing import Any
 
-from harness import BenchError
+from harness import BenchError, run_main
 from report import ETCD, OURS, REDIS
 
 PANEL_WIDTH, PANEL_HEIGHT = 400, 300
@@ -202,7 +201,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, OSError) as error:
-        sys.exit(f"curve: {error}")
+    run_main(main)

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import argparse
 import statistics
-import sys
 import tempfile
 import threading
 import time
@@ -26,10 +25,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from balsadb.errors import BalsaError
-from footprint import resident, watching
-from harness import BenchError, Machine, cpu_seconds, leave_on_signals, pack_command, resp_call, resp_calls
-from loads import KEYS, load_resp
+from footprint import look, resident, watching
+from harness import (
+    Machine,
+    cpu_seconds,
+    pack_command,
+    resp_call,
+    run_main,
+    say,
+)
+from loads import FILL_CHUNK, KEYS, fill, load_resp, write_all
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis
 
@@ -42,11 +47,6 @@ MEMBER = "m:{key}" + "x" * (ELEMENT_BYTES - 14)
 SMALL = 10_000
 """With more elements than this the second aim counts."""
 RATIO_AIM, LARGE_RATIO_AIM = 0.8, 0.5
-LOADERS = 4
-"""Connections that fill a collection."""
-LOADED_TOGETHER = 500
-"""Elements in a command then."""
-LOAD_SECONDS = 600.0
 PASSED_PIPELINE = 64
 """Commands that a client of the queue has in flight while elements only pass."""
 P99_FACTOR_MAX = 2.0
@@ -124,42 +124,12 @@ def _command(kind: str, numbers: range, elements: int, value_bytes: int) -> byte
     return pack_command("ZADD", kind, *scored)
 
 
-def fill(address: str, kind: str, elements: int, value_bytes: int = ELEMENT_BYTES) -> None:
-    """Make a collection over some connections."""
-    pieces = iter(range(0, elements, LOADED_TOGETHER))
-    failures: list[str] = []
-    lock = threading.Lock()
-
-    def run() -> None:
-        while not failures:
-            with lock:
-                start = next(pieces, None)
-            if start is None:
-                return
-            numbers = range(start, min(start + LOADED_TOGETHER, elements))
-            try:
-                [reply] = resp_calls(address, [_command(kind, numbers, elements, value_bytes)], LOAD_SECONDS)
-            except BenchError as error:
-                reply = error
-            if isinstance(reply, Exception):
-                failures.append(str(reply))
-
+def fill_collection(address: str, kind: str, elements: int, value_bytes: int = ELEMENT_BYTES) -> None:
+    """Make a collection."""
     began = time.monotonic()
-    threads = [threading.Thread(target=run, daemon=True) for _ in range(LOADERS)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    if failures:
-        raise BenchError(f"{address} refused elements: {failures[0]}")
+    pieces = (range(elements)[start : start + FILL_CHUNK] for start in range(0, elements, FILL_CHUNK))
+    write_all(address, (_command(kind, numbers, elements, value_bytes) for numbers in pieces))
     say(f"{elements:,} elements of {kind!r} written in {time.monotonic() - began:.1f} s")
-
-
-def fill_keys(address: str) -> None:
-    """Write the keys of SET and GET."""
-    value = b"x" * ELEMENT_BYTES
-    keys = [word for number in range(KEYS) for word in (b"key:%012d" % number, value)]
-    resp_call(address, "MSET", *keys, seconds=30.0)
 
 
 # -- rates ------------------------------------------------------------------------------------------------
@@ -264,9 +234,9 @@ def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Na
 
 def _filled(system: Ours | Redis, address: str, kind: str, elements: int) -> int:
     """Fill a collection; return by how much the memory of the largest server has grown."""
-    fill_keys(address)
+    fill(address, value="x" * ELEMENT_BYTES)
     before = _largest(system)
-    fill(address, kind, elements)
+    fill_collection(address, kind, elements)
     return _largest(system) - before
 
 
@@ -311,6 +281,7 @@ def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.
     resp_call(address, "SLOWLOG", "RESET")
     ours.rest()
     usual = statistics.median(_p99(address, REMOVED_SECONDS) for _ in range(3))
+    stored = _state_mib(ours)
     caller = _Caller(address, *command)
     caller.start()
     during = _p99(address, REMOVED_SECONDS)
@@ -319,8 +290,13 @@ def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.
     slow = [took_us for _, _, took_us, words, *_ in logged if words[0] == command[0].encode()]
     applied = f"{slow[0] / 1e3:.1f}" if slow else f"under {APPLIED_US_MAX / 1e3:g}"
     text = f"{applied} ms in apply, answered in {caller.ms:.1f}; p99 {during:.1f} ms, usually {usual:.1f}"
+    text += f"; {stored:,} MiB on disk, then {_state_mib(ours):,}"
     good = not slow and caller.ms > 0 and during <= P99_FACTOR_MAX * usual
     return Verdict(f"{command[0]} of {elements:,} elements", text, f"p99 <= {P99_FACTOR_MAX:g} x", good)
+
+
+def _state_mib(ours: Ours) -> int:
+    return max(sample.state for sample in look(ours.cluster).values()) // MIB
 
 
 def _p99(address: str, seconds: float) -> float:
@@ -358,7 +334,7 @@ def part_bounded(directory: Path, cache_mib: int) -> Verdict:
     stored = STORED_FACTOR * cache_mib
     with _ours(directory / "bounded", cache_mib) as ours, watching(ours.cluster) as footprint:
         address, numbers = ours.leader_address(), stored * MIB // LARGE_BYTES
-        fill(address, "hash", numbers, LARGE_BYTES)
+        fill_collection(address, "hash", numbers, LARGE_BYTES)
         for commands in ("HGET hash f:{key}", "HSET hash f:{key} {value}"):
             load_resp([address], commands, CLIENTS, 1, BOUNDED_SECONDS, numbers, LARGE_BYTES)
     most = max(sample.memory for samples in footprint.samples.values() for sample in samples) // MIB
@@ -372,11 +348,6 @@ def _largest(system: Ours | Redis) -> int:
 
 
 # -- the run ----------------------------------------------------------------------------------------------
-
-
-def say(sentence: str) -> None:
-    """Tell how far it is."""
-    print(sentence, file=sys.stderr, flush=True)
 
 
 def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
@@ -409,7 +380,6 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the parts; a missed speed is printed, and only what failed makes the exit status 1."""
     options = parse_options()
-    leave_on_signals()
     verdicts = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         for line in Machine.inspect(Path(name)).lines():
@@ -426,9 +396,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"elements: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

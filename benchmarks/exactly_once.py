@@ -34,10 +34,17 @@ import uvloop
 from appends import Ledger, Verdict, judge
 from balsadb import Clerk, ClientError, OutcomeUnknown
 from balsadb.client import ClerkOptions
-from balsadb.errors import BalsaError
 from balsadb.testing import LocalCluster
 from cutting_proxy import CuttingProxy
-from harness import BenchError, Machine, free_ports, leave_on_signals, raft_fact, resp_call, wait_for
+from harness import (
+    BenchError,
+    Machine,
+    free_ports,
+    raft_fact,
+    resp_call,
+    run_main,
+    wait_for,
+)
 
 CALL_SECONDS = 60.0
 """How long a Clerk tries. Longer than any disturbance, so that no outcome stays open."""
@@ -425,7 +432,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when a Clerk did anything wrong."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
         machine = Machine.inspect(directory)
@@ -446,9 +452,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"exactly_once: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

@@ -31,8 +31,7 @@ from rich.console import Console
 from rich.table import Table
 
 from appends import AppendClient, Verdict, judge, longest_gap
-from balsadb.errors import BalsaError
-from harness import BenchError, Machine, leave_on_signals, raft_fact, resp_call, wait_for
+from harness import BenchError, Machine, raft_fact, resp_call, run_main, wait_for
 from loads import EtcdBench, parse_report
 from systems import Etcd, Ours
 
@@ -331,7 +330,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when one of our clients saw anything wrong."""
     options = parse_options()
-    leave_on_signals()
     etcd: list[Round] = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
@@ -365,9 +363,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"failover: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

@@ -21,10 +21,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
-from typing import Any
+from typing import Any, NoReturn
 
 import hiredis
 
+from balsadb.errors import BalsaError
 from balsadb.version import is_compiled
 
 PR_SET_PDEATHSIG = 1
@@ -107,7 +108,7 @@ def _die_with_parent() -> None:
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def leave_on_signals() -> None:
+def _leave_on_signals() -> None:
     """Make SIGTERM and SIGHUP unwind the stack as Ctrl-C does, so that every `finally` ends its servers."""
 
     def leave(number: int, _frame: FrameType | None) -> None:
@@ -115,6 +116,22 @@ def leave_on_signals() -> None:
 
     signal.signal(signal.SIGTERM, leave)
     signal.signal(signal.SIGHUP, leave)
+
+
+def run_main(main: Callable[[], int | None]) -> NoReturn:
+    """Run a program; what fails ends it with a sentence."""
+    _leave_on_signals()
+    try:
+        sys.exit(main())
+    except (BenchError, BalsaError, OSError) as error:
+        sys.exit(f"{Path(sys.argv[0]).stem}: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
+
+
+def say(sentence: str) -> None:
+    """Tell how far a program is."""
+    print(sentence, file=sys.stderr, flush=True)
 
 
 def wait_for(condition: Callable[[], bool], seconds: float, what: str) -> None:

@@ -10,26 +10,21 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import random
 import shutil
-import socket
 import subprocess
 import sys
 import threading
-import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cache
-from itertools import islice
 from operator import itemgetter
 from pathlib import Path
 
 from harness import (
     OUTPUT_TAIL_CHARACTERS,
     BenchError,
-    pack_command,
     require_program,
     resp_calls,
     run_output,
@@ -41,7 +36,9 @@ KEYS = 10_000
 COMMANDS = {"SET": "SET key:{key} {value}", "GET": "GET key:{key}"}
 """What is sent for an operation."""
 FILL_CHUNK = 500
-"""Commands sent in one go while filling; far below every server's limit for what one client may queue."""
+"""Keys or elements in one command while a server is filled."""
+FILL_CONNECTIONS = 4
+FILL_SECONDS = 600.0
 
 PATIENCE_SECONDS = 60.0
 """A generator that takes so much longer than it was meant to has failed."""
@@ -121,15 +118,42 @@ def shares(total: int, parts: int) -> list[int]:
 # -- RESP -------------------------------------------------------------------------------------------------
 
 
-def fill(address: str, keys: int = KEYS, value: str = "x" * VALUE_BYTES) -> None:
-    """Write every key once, so that each GET of a benchmark finds a value."""
-    for start in range(0, keys, FILL_CHUNK):
-        chunk = [
-            pack_command("SET", f"key:{i:012d}", value) for i in range(start, min(start + FILL_CHUNK, keys))
-        ]
-        for reply in resp_calls(address, chunk, 30.0):
-            if reply != b"OK":
-                raise BenchError(f"{address} answered {reply!r} to a SET")
+def write_all(address: str, commands: Iterator[bytes]) -> None:
+    """Send packed commands over some connections, one at a time on each. Raises BenchError for a refusal."""
+    lock, failures = threading.Lock(), list[object]()
+
+    def send() -> None:
+        while not failures:
+            with lock:
+                command = next(commands, None)
+            if command is None:
+                return
+            try:
+                [reply] = resp_calls(address, [command], FILL_SECONDS)
+            except BenchError as error:
+                reply = error
+            if isinstance(reply, Exception):
+                failures.append(reply)
+
+    threads = [threading.Thread(target=send, daemon=True) for _ in range(FILL_CONNECTIONS)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if failures:
+        raise BenchError(f"{address} refused a write: {failures[0]}")
+
+
+def fill(address: str, numbers: Sequence[int] = range(KEYS), value: str = "x" * VALUE_BYTES) -> None:
+    """Set the keys that respbench makes of the numbers, so that each GET finds a value."""
+    pair = b"$16\r\nkey:%012d\r\n" + f"${len(value)}\r\n{value}\r\n".encode().replace(b"%", b"%%")
+
+    def commands() -> Iterator[bytes]:
+        for start in range(0, len(numbers), FILL_CHUNK):
+            some = numbers[start : start + FILL_CHUNK]
+            yield b"*%d\r\n$4\r\nMSET\r\n" % (1 + 2 * len(some)) + b"".join([pair % n for n in some])
+
+    write_all(address, commands())
 
 
 def load_resp(
@@ -217,106 +241,6 @@ def parse_report(output: str) -> Result:
         )
     except (ValueError, KeyError, TypeError):
         raise BenchError(f"a load generator printed something unexpected: {output!r}") from None
-
-
-# -- many writes, as fast as they go ----------------------------------------------------------------------
-
-
-class Values:
-    """Random values, which no compression makes smaller; cheap, because they are cut from one block."""
-
-    BLOCK_BYTES = 1 << 20
-
-    def __init__(self) -> None:
-        self._random = random.Random()
-        self._block = os.urandom(self.BLOCK_BYTES)
-
-    def draw(self, length: int) -> bytes:
-        """Return some bytes."""
-        start = int(self._random.random() * (self.BLOCK_BYTES - length))
-        return self._block[start : start + length]
-
-
-class Writers:
-    """Threads that set keys over pipelined connections, one piece at a time."""
-
-    CONNECTIONS = 4
-    PIECE_COMMANDS = 256
-
-    def __init__(
-        self,
-        address: str,
-        numbers: Iterator[int],
-        value_bytes: int = VALUE_BYTES,
-        together: bool = False,
-    ) -> None:
-        """Set `key:<number>` for each of the numbers; the iterator may be endless.
-
-        With `together` a piece is one MSET and not many SETs: the fastest way to fill a database.
-        """
-        self.operations = 0
-        """Writes that were acknowledged."""
-        self.seconds = 0.0
-        """From the start to the end of the last thread."""
-        self._address = address
-        self._numbers = numbers
-        self._value_bytes = value_bytes
-        self._together = together
-        self._lock = threading.Lock()
-        self._stopping = False
-        self._failure: BenchError | OSError | None = None
-        self._began = time.monotonic()
-        self._threads = [threading.Thread(target=self._run, daemon=True) for _ in range(self.CONNECTIONS)]
-        for thread in self._threads:
-            thread.start()
-
-    def stop(self) -> None:
-        """Take no more numbers."""
-        self._stopping = True
-
-    def wait(self, seconds: float) -> None:
-        """Wait until all that was begun is acknowledged. Raises BenchError when something was not."""
-        deadline = time.monotonic() + seconds
-        for thread in self._threads:
-            thread.join(max(0.0, deadline - time.monotonic()))
-            if thread.is_alive():
-                raise BenchError(f"writes to {self._address} did not end within {seconds:g} s")
-        self.seconds = time.monotonic() - self._began
-        if self._failure is not None:
-            raise BenchError(f"{self._address}: {self._failure}")
-
-    def _run(self) -> None:
-        values = Values()
-        try:
-            with socket.create_connection(split_address(self._address), 30.0) as connection:
-                while not self._stopping and self._failure is None:
-                    with self._lock:
-                        numbers = list(islice(self._numbers, self.PIECE_COMMANDS))
-                    if not numbers:
-                        return
-                    self._write(connection, numbers, values)
-        except (BenchError, OSError) as error:
-            self._failure = error
-
-    def _write(self, connection: socket.socket, numbers: list[int], values: Values) -> None:
-        # By hand: the generator shares the cores with what it measures.
-        item, length = b"$16\r\nkey:%012d\r\n$%d\r\n%b\r\n", self._value_bytes
-        if self._together:
-            first, expected = b"*%d\r\n$4\r\nMSET\r\n" % (1 + 2 * len(numbers)), b"+OK\r\n"
-        else:
-            first, expected = b"", b"+OK\r\n" * len(numbers)
-            item = b"*3\r\n$3\r\nSET\r\n" + item
-        connection.sendall(first + b"".join([item % (n, length, values.draw(length)) for n in numbers]))
-        got = b""
-        while len(got) < len(expected):
-            data = connection.recv(1 << 16)
-            if not data:
-                raise BenchError("the connection was closed")
-            got += data
-            if not expected.startswith(got):
-                raise BenchError(f"a write was answered {got[-200:]!r}")
-        with self._lock:
-            self.operations += len(numbers)
 
 
 # -- etcd -------------------------------------------------------------------------------------------------

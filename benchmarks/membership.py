@@ -17,7 +17,6 @@ import asyncio
 import json
 import random
 import statistics
-import sys
 import tempfile
 import time
 from collections import Counter
@@ -31,9 +30,8 @@ from rich.console import Console
 from rich.table import Table
 
 from appends import AppendClient, Verdict, judge, longest_gap
-from balsadb.errors import BalsaError
 from balsadb.testing import LocalCluster
-from harness import BenchError, Machine, leave_on_signals, resp_call
+from harness import BenchError, Machine, resp_call, run_main
 
 VOTERS_MIN, VOTERS_MAX = 3, 5
 CHANGE_SECONDS = 60.0
@@ -234,7 +232,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when one of our clients saw anything wrong."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         machine = Machine.inspect(Path(name))
         settings = {"snapshot-log-bytes": options.snapshot_log_bytes}
@@ -257,9 +254,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"membership: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

@@ -20,8 +20,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from balsadb.errors import BalsaError
-from harness import BenchError, Machine, leave_on_signals, pack_command, resp_call, resp_calls
+from harness import BenchError, Machine, pack_command, resp_call, resp_calls, run_main
 from loads import resp_command
 from systems import Ours, Redis
 
@@ -106,7 +105,6 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of the Redis")
     parser.add_argument("--rate", type=float, default=500, help="writes a second to the Redis")
     options = parser.parse_args()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         print(*Machine.inspect(Path(name)).lines(), sep="\n")
         with Redis(Path(name) / "redis") as redis, Ours(Path(name) / "ours") as ours:
@@ -120,9 +118,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"migration: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

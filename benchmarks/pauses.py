@@ -17,7 +17,6 @@ import multiprocessing
 import os
 import re
 import statistics
-import sys
 import tempfile
 import time
 import urllib.request
@@ -26,8 +25,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from balsadb.errors import BalsaError
-from harness import BenchError, Machine, leave_on_signals
+from harness import Machine, run_main
 from lan import Lan
 from loads import load_resp
 from report import Verdict, print_verdicts
@@ -156,7 +154,6 @@ def main() -> None:
     parser.add_argument("--round-trip", type=float, default=0, help="milliseconds of a network; needs root")
     parser.add_argument("--shown-ms", type=float, default=40, help="print periods with a longer wait")
     options = parser.parse_args()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name, contextlib.ExitStack() as stack:
         print(*Machine.inspect(Path(name)).lines(), sep="\n")
         processors = [stack.enter_context(probing(partial(_idling, one))) for one in os.sched_getaffinity(0)]
@@ -167,9 +164,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"pauses: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

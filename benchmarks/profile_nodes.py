@@ -32,13 +32,12 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from balsadb.errors import BalsaError
 from harness import (
     BenchError,
     Machine,
-    leave_on_signals,
     pack_command,
     raft_fact,
+    run_main,
     split_address,
 )
 from loads import VALUE_BYTES, Result, fill, load_resp, resp_command
@@ -375,7 +374,6 @@ def main() -> int:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(serve_floor())
         return 0
-    leave_on_signals()
     check_table()
     find_profiler()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
@@ -404,9 +402,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"profile_nodes: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

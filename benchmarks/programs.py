@@ -23,8 +23,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from balsadb.errors import BalsaError
-from harness import BenchError, Machine, Server, leave_on_signals
+from harness import BenchError, Machine, Server, run_main
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis, System
 
@@ -157,7 +156,6 @@ def main() -> int:
     if options.work:
         work(options.work[0], int(options.work[1]))
         return 0
-    leave_on_signals()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="balsadb-bench-")))
         machine = Machine.inspect(directory)
@@ -193,9 +191,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"programs: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

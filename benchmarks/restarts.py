@@ -30,8 +30,8 @@ from rich.table import Table
 
 from appends import GET_EVERY, AppendClient, Ledger, Verdict, judge, longest_gap
 from balsadb import Clerk
-from balsadb.errors import BalsaError, ClientError
-from harness import BenchError, Machine, leave_on_signals, raft_fact, resp_call, wait_for
+from balsadb.errors import ClientError
+from harness import Machine, raft_fact, resp_call, run_main, wait_for
 from systems import Ours
 
 CLERK_SECONDS = 30.0
@@ -265,7 +265,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when a client saw anything wrong."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
         machine = Machine.inspect(directory)
@@ -296,9 +295,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"restarts: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

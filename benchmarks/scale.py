@@ -7,7 +7,7 @@ Five parts; `--only` chooses. What is compared is measured in turns, on clusters
 time, and numbers are medians over the runs.
 
 clerk   64 puts at a time by asyncio Clerks in one process: one Clerk for all, and one for each
-values  SET of 4 KiB and 64 KiB, beside what the disk and loopback give when nothing else is done
+values  SET of 256 bytes, 4 KiB and 64 KiB
 nodes   SET and GET in clusters of 1, 3, 5 and 7 nodes
 idle    SET and GET while 1,000 and 10,000 other connections say nothing, and what memory each of those takes
 keys    SET and GET of random keys among 10 million, beside 10,000, and the memory of the nodes, once
@@ -38,11 +38,10 @@ import uvloop
 
 from balsadb import Clerk
 from balsadb.errors import BalsaError
-from bandwidth import STREAMS, device_bytes, disk_rate, loopback_rate
 from footprint import resident
-from harness import BenchError, Machine, cpu_seconds, leave_on_signals, resp_call, wait_for
+from harness import BenchError, Machine, cpu_seconds, resp_call, run_main, say, wait_for
 from idle_clients import idle_clients
-from loads import KEYS, VALUE_BYTES, Result, Writers, fill, load_resp
+from loads import KEYS, VALUE_BYTES, Result, fill, load_resp
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours
 
@@ -52,14 +51,8 @@ PATIENCE_SECONDS = 60.0
 """How long one measurement may take beyond what it was meant to."""
 
 CLERK_RATE_AIM = 20_000
-VALUES = {4096: 10_000, 65536: 1_000}
+VALUES = {256: 10_000, 4096: 10_000, 65536: 1_000}
 """How many keys there are, by the bytes of a value."""
-DISK_IS_THE_BOUND = 1.2
-"""A system that is this many times as fast without a disk waits for the disk more than for anything else."""
-LOOPBACK_AIM = 0.5
-"""Share of what loopback moves that three copies of every value should take where the disk is no bound."""
-MEMORY = "/dev/shm"
-"""A file system without a disk."""
 NODES = (1, 3, 5, 7)
 CLIFF = 0.8
 """Operations a second times nodes may not fall below this share of a smaller cluster's: each node is work."""
@@ -230,87 +223,14 @@ def part_clerk(directory: Path, options: argparse.Namespace) -> Found:
 # -- large values -----------------------------------------------------------------------------------------
 
 
-class LargeValues:
-    """Values of one size, stored with a disk and without one, and what the disk and loopback can move."""
-
-    TITLES = (
-        "three copies MB/s",
-        "written MB/s",
-        "disk takes MB/s",
-        "loopback moves MB/s",
-        "/s without a disk",
-    )
-
-    def __init__(self, ours: Ours, diskless: Ours, size: int, keys: int) -> None:
-        self._size = size
-        self._load, self._diskless = Load(ours, "SET", keys, size), Load(diskless, "SET", keys, size)
-        self._written: list[float] = []
-        self._disk: list[float] = []
-        self._loopback: list[float] = []
-
-    def measure(self, directory: Path, seconds: float) -> None:
-        """Measure all of it once, one thing after the other."""
-        load, diskless = self._load, self._diskless
-        load.ours.wake()
-        load.run(seconds / 2)  # also to bring the disk's caches into their usual state
-        load.samples.pop()
-        before, began = device_bytes(directory), time.monotonic()
-        load.run(seconds)
-        self._written.append((device_bytes(directory) - before) / (time.monotonic() - began))
-        load.ours.sleep()
-        self._disk.append(disk_rate(directory, self._size * CLIENTS, seconds / 2))
-        self._loopback.append(loopback_rate(self._size * CLIENTS, seconds / 4))
-        diskless.ours.wake()
-        diskless.run(seconds)
-        diskless.ours.sleep()
-
-    @property
-    def _copied(self) -> float:
-        return self._load.rate * self._size * STREAMS
-
-    def row(self) -> list[str]:
-        """Return the cells of a table, after the name."""
-        rates = (self._copied, *map(statistics.median, (self._written, self._disk, self._loopback)))
-        return [*self._load.cells(), *(f"{rate / 1e6:,.0f}" for rate in rates), f"{self._diskless.rate:,.0f}"]
-
-    def judge(self, name: str) -> Verdict:
-        """Say which is the bound, the disk or memory, and whether one of them is."""
-        gain = self._diskless.rate / self._load.rate
-        if gain >= DISK_IS_THE_BOUND:
-            return at_least(name, gain, DISK_IS_THE_BOUND, "x without a disk, which is the bound")
-        share = self._copied / statistics.median(self._loopback)
-        return at_least(name, share, LOOPBACK_AIM, "of what loopback moves")
-
-    def figures(self) -> dict[str, Any]:
-        """Return all samples as plain values."""
-        return {
-            "samples": self._load.figures(),
-            "without a disk": self._diskless.figures(),
-            "written": self._written,
-            "disk": self._disk,
-            "loopback": self._loopback,
-        }
-
-
 def part_values(directory: Path, options: argparse.Namespace) -> Found:
-    """Compare what the disk is given with what it takes, and the speed with that of nodes without one."""
-    with ExitStack() as stack:
-        ours = stack.enter_context(Ours(directory))
-        memory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=MEMORY)))
-        diskless = stack.enter_context(Ours(memory))
+    """Set values of several sizes."""
+    with Ours(directory) as ours:
+        loads = {f"{size:,} bytes": [Load(ours, "SET", keys, size)] for size, keys in VALUES.items()}
         ours.sleep()
-        diskless.sleep()
-        sizes = {
-            f"SET {size // 1024} KiB": LargeValues(ours, diskless, size, keys)
-            for size, keys in VALUES.items()
-        }
-        for values in sizes.values():
-            for _ in range(options.runs):
-                values.measure(directory, options.seconds)
-    rows = [[name, *values.row()] for name, values in sizes.items()]
-    print_rows("large values", [*headings("SET"), *LargeValues.TITLES], rows)
-    verdicts = [values.judge(name) for name, values in sizes.items()]
-    return Found(verdicts, {name: values.figures() for name, values in sizes.items()}, [])
+        take_turns(loads, options)
+    print_rows("values", headings("SET"), rows_of(loads))
+    return Found([], figures_of(loads), [])
 
 
 # -- more nodes -------------------------------------------------------------------------------------------
@@ -433,12 +353,9 @@ def part_keys(directory: Path, options: argparse.Namespace) -> Found:
         for keys in (KEYS, options.keys):
             settings = {"cache-bytes": options.cache_mib * MIB}
             ours = stack.enter_context(Ours(directory / str(keys), settings=settings))
-            writers = Writers(ours.leader_address(), iter(range(keys)), size, together=True)
-            writers.wait(options.fill_seconds)
-            began = time.monotonic()
+            fill(ours.leader_address(), range(keys), "x" * size)
             ours.rest()
-            rested = time.monotonic() - began
-            say(f"{keys:,} keys written in {writers.seconds:.0f} s, merged after {rested:.0f} s more")
+            say(f"{keys:,} keys are written and merged")
             loads[f"{keys:,} keys"] = [Load(ours, operation, keys, size) for operation in ("SET", "GET")]
             ours.sleep()
         take_turns(loads, options)
@@ -469,11 +386,6 @@ PARTS: dict[str, Callable[[Path, argparse.Namespace], Found]] = {
 }
 
 
-def say(sentence: str) -> None:
-    """Tell how it goes."""
-    print(sentence, file=sys.stderr, flush=True)
-
-
 def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description="Speed with Clerks, large values, more nodes, many keys ...")
@@ -489,16 +401,13 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
         help=f"cache-bytes of the nodes with many keys, in MiB (default {CACHE_MIB:,})",
     )
     parser.add_argument(
-        "--fill-seconds", type=float, default=600.0, help="writing them may take (default 600)"
-    )
-    parser.add_argument(
         "--directory", type=Path, help="where data goes; a directory in it is made and removed"
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write every single measurement there")
     options = parser.parse_args(arguments)
     if options.keys <= KEYS:
         parser.error(f"--keys must be more than {KEYS:,}, with which they are compared")
-    if min(options.runs, options.seconds, options.keys, options.value_bytes, options.fill_seconds) <= 0:
+    if min(options.runs, options.seconds, options.keys, options.value_bytes) <= 0:
         parser.error("numbers must be positive")
     return options
 
@@ -506,7 +415,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the parts; the exit status is 1 when something failed or memory has left its bound."""
     options = parse_options()
-    leave_on_signals()
     document: dict[str, Any] = {}
     verdicts: list[Verdict] = []
     failures: list[str] = []
@@ -535,9 +443,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"scale: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

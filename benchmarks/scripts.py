@@ -21,8 +21,7 @@ from dataclasses import asdict, dataclass
 from hashlib import sha1
 from pathlib import Path
 
-from balsadb.errors import BalsaError
-from harness import BenchError, Machine, cpu_seconds, leave_on_signals, resp_call
+from harness import BenchError, Machine, cpu_seconds, resp_call, run_main
 from loads import KEYS, VALUE_BYTES, Result, fill, load_resp
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis
@@ -135,7 +134,7 @@ def measure(ours: Ours, load: Load, clients: int, seconds: float) -> Pair:
             resp_call(address, "FLUSHALL")
             resp_call(address, "SCRIPT", "LOAD", load.script)
             if load.value:
-                fill(address, load.keys, load.value)
+                fill(address, range(load.keys), load.value)
         ours.rest()  # or the load would pay for the checkpoint of what was removed or filled in
         before = sum(map(cpu_seconds, pids))
         results.append(load_resp([address], command, clients, 1, seconds, load.keys))
@@ -196,7 +195,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark."""
     options = parse_options()
-    leave_on_signals()
     pairs: list[Pair] = []
     sums: list[tuple[float, float]] = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
@@ -221,9 +219,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"scripts: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

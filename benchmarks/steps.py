@@ -20,7 +20,7 @@ from balsadb.kv.machine import CACHE_BYTES_MAX
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.server.runtime.memory import collect_in_small_steps
 from balsadb.storage.state import StateStore
-from loads import VALUE_BYTES, Values
+from loads import VALUE_BYTES
 
 CHECKPOINTS = 10
 
@@ -97,15 +97,14 @@ def measure_steps(directory: Path, keys: int) -> list[Step]:
     state = StateStore(str(directory / "state"))
     try:
         cutter = _Cutter(state)
-        values = Values()
         for number in range(keys):
-            if cutter.put(number, values.draw(VALUE_BYTES)):
+            if cutter.put(number, random.randbytes(VALUE_BYTES)):
                 cutter.checkpoint()
         cutter.checkpoint()
         cutter.steps.clear()
         draw = random.Random(1).randrange
         for _ in range(CHECKPOINTS):
-            while not cutter.put(draw(keys), values.draw(VALUE_BYTES)):
+            while not cutter.put(draw(keys), random.randbytes(VALUE_BYTES)):
                 pass
             cutter.checkpoint()
         return list(cutter.steps.values())

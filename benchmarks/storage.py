@@ -20,30 +20,22 @@ from __future__ import annotations
 
 import argparse
 import json
-import random
 import re
 import shutil
 import statistics
-import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
-from itertools import repeat
 from pathlib import Path
 
-from rich.box import MARKDOWN
-from rich.console import Console
-from rich.table import Table
-
-from balsadb.errors import BalsaError
 from balsadb.testing import LocalCluster, LocalNode
 from checkpoint_switch import COMMAND, checkpoints_written, switch_checkpoints
 from footprint import Footprint, look, watching
-from harness import BenchError, Machine, answers, leave_on_signals, raft_fact, wait_for
-from loads import VALUE_BYTES, Result, Writers, load_resp
-from report import TABLE_WIDTH
+from harness import BenchError, Machine, answers, raft_fact, run_main, say, wait_for
+from loads import VALUE_BYTES, Result, fill, load_resp
+from report import print_rows
 from steps import Step, measure_steps
 from systems import Ours
 
@@ -60,6 +52,8 @@ RATIO_AIM = 1.5
 STEP_MS_AIM = 5.0
 
 CLIENTS = 64
+PIPELINE = 16
+"""Commands that each has in flight where much is to be written."""
 SPELL_SECONDS = 2.0
 """Length of one run of the load generator while a state is transferred."""
 WARM_SECONDS = 1.0
@@ -106,29 +100,12 @@ class Transfer:
 # -- parts ------------------------------------------------------------------------------------------------
 
 
-def fill(ours: Ours, keys: int) -> None:
-    """Set every key once."""
-    writers = Writers(ours.leader_address(), iter(range(keys)))
-    writers.wait(LOAD_SECONDS_MAX)
-    _say(f"{keys:,} keys written, {writers.operations / writers.seconds:,.0f}/s")
-
-
-def _random_keys(keys: int) -> Iterator[int]:
-    draw = random.Random().random
-    while True:
-        yield int(draw() * keys)
-
-
-def overwrite(ours: Ours, name: str, numbers: Iterator[int], seconds: float) -> Overwriting:
+def overwrite(ours: Ours, name: str, keys: int, seconds: float) -> Overwriting:
     """Overwrite keys for some time and watch what it takes."""
     with watching(ours.cluster) as footprint:
-        writers = Writers(ours.leader_address(), numbers)
-        time.sleep(seconds)
-        writers.stop()
-        writers.wait(SETTLE_SECONDS)
-    rate = writers.operations / writers.seconds
-    _say(f"{name}: {writers.operations:,} writes, {rate:,.0f}/s, log at most {_mib(footprint.log_max)} MiB")
-    return Overwriting(name, writers.operations, rate, footprint)
+        result = _load(ours, seconds, keys, PIPELINE)
+    say(f"{name}: {result.operations:,} writes, log at most {_mib(footprint.log_max)} MiB")
+    return Overwriting(name, result.operations, result.rate, footprint)
 
 
 def restart(ours: Ours) -> Restart:
@@ -153,7 +130,7 @@ def restart(ours: Ours) -> Restart:
         watcher.join(SETTLE_SECONDS)
     if len(reads) < len(nodes):
         raise BenchError(f"only nodes {sorted(reads)} answered within {SETTLE_SECONDS:g} s of their start")
-    _say(f"restarted: first reads after {', '.join(f'{s:.2f}' for s in reads.values())} s")
+    say(f"restarted: first reads after {', '.join(f'{s:.2f}' for s in reads.values())} s")
     return Restart(entries, dict(sorted(writes.items())), dict(sorted(reads.items())))
 
 
@@ -173,10 +150,12 @@ def transfer(ours: Ours, keys: int) -> Transfer:
     missed = raft_fact(node.client_address, "raft_last_index")
     cluster.kill(node.id)
     shutil.rmtree(node.data_dir / "group-0" / "state")
-    writers = Writers(leader, _random_keys(keys))
-    wait_for(lambda: raft_fact(leader, "raft_first_index") > missed + 1, LOAD_SECONDS_MAX, "compaction")
-    writers.stop()
-    writers.wait(SETTLE_SECONDS)
+
+    def compacted() -> bool:
+        _load(ours, SPELL_SECONDS, keys, PIPELINE)
+        return raft_fact(leader, "raft_first_index") > missed + 1
+
+    wait_for(compacted, LOAD_SECONDS_MAX, "compaction")
     moments: dict[str, float] = {}
     watcher = threading.Thread(target=_watch_return, args=(node, leader, moments), daemon=True)
     began = time.monotonic()
@@ -184,20 +163,16 @@ def transfer(ours: Ours, keys: int) -> Transfer:
     watcher.start()
     during = []
     while watcher.is_alive():
-        during.append(_spell(leader, keys))
+        during.append(_load(ours, SPELL_SECONDS, keys))
     found = _INSTALLED.findall(node.log_tail())
     if "ready" not in moments or not found:
         raise BenchError(f"node {node.id} did not come back with a state; its log:\n{node.log_tail()}")
-    afterwards = [_spell(leader, keys) for _ in range(max(3, len(during)))]
+    afterwards = [_load(ours, SPELL_SECONDS, keys) for _ in range(max(3, len(during)))]
     length = int(found[-1][1])
     seconds = moments["installed"] - moments["first byte"]
     ready = moments["ready"] - began
-    _say(f"transfer of {_mib(length)} MiB in {seconds:.1f} s, level {ready:.1f} s after the start")
+    say(f"transfer of {_mib(length)} MiB in {seconds:.1f} s, level {ready:.1f} s after the start")
     return Transfer(ready, length, seconds, during, afterwards)
-
-
-def _spell(leader: str, keys: int) -> Result:
-    return load_resp([leader], "SET", CLIENTS, 1, SPELL_SECONDS, keys)
 
 
 def _watch_return(node: LocalNode, leader: str, moments: dict[str, float]) -> None:
@@ -247,7 +222,7 @@ def compare(directory: Path, keys: int, pairs: int, seconds: float, log: str) ->
         switch_checkpoints(without.cluster, on=False)
         for ours, other in ((without, with_checkpoints), (with_checkpoints, without)):
             other.sleep()
-            fill(ours, keys)
+            fill(ours.leader_address(), range(keys))
             _load(ours, CALM_SECONDS, keys)
             other.wake()
         without.sleep()
@@ -261,9 +236,7 @@ def compare(directory: Path, keys: int, pairs: int, seconds: float, log: str) ->
                 results[ours] = _load(ours, seconds, keys)
                 ours.sleep()
             found.append(pair := Pair(results[with_checkpoints], results[without]))
-            _say(
-                f"p99 {pair.with_checkpoints.p99:.2f} ms with checkpoints, {pair.without.p99:.2f} ms without"
-            )
+            say(f"p99 {pair.with_checkpoints.p99:.2f} ms with checkpoints, {pair.without.p99:.2f} ms without")
         with_checkpoints.wake()
         without.wake()
         _check_checkpoints(
@@ -272,21 +245,17 @@ def compare(directory: Path, keys: int, pairs: int, seconds: float, log: str) ->
     return found
 
 
-def _load(ours: Ours, seconds: float, keys: int) -> Result:
-    return load_resp([ours.leader_address()], "SET", CLIENTS, 1, seconds, keys)
+def _load(ours: Ours, seconds: float, keys: int, pipeline: int = 1) -> Result:
+    return load_resp([ours.leader_address()], "SET", CLIENTS, pipeline, seconds, keys)
 
 
 def _check_checkpoints(with_checkpoints: Sequence[int], without: Sequence[int]) -> None:
     if not all(with_checkpoints) or any(without):
         raise BenchError(f"checkpoints written by the nodes: {with_checkpoints} with and {without} without")
-    _say(f"checkpoints written by the nodes: {with_checkpoints}")
+    say(f"checkpoints written by the nodes: {with_checkpoints}")
 
 
 # -- the report -------------------------------------------------------------------------------------------
-
-
-def _say(sentence: str) -> None:
-    print(sentence, file=sys.stderr, flush=True)
 
 
 def _mib(size: float) -> str:
@@ -295,16 +264,6 @@ def _mib(size: float) -> str:
 
 def _verdict(good: bool) -> str:
     return "met" if good else "MISSED"
-
-
-def _table(first: str, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    table = Table(box=MARKDOWN)
-    table.add_column(first, no_wrap=True)
-    for heading in headings:
-        table.add_column(heading, justify="right")
-    for row in rows:
-        table.add_row(*row)
-    Console(width=TABLE_WIDTH, highlight=False).print(table)
 
 
 def print_footprint(found: Sequence[Overwriting]) -> bool:
@@ -325,7 +284,7 @@ def print_footprint(found: Sequence[Overwriting]) -> bool:
                 ]
             )
     headings = ["writes", "op/s", "log MiB first / last / max", "state MiB", "memory MiB"]
-    _table("overwritten without end", [*headings, "memory, mean of 2nd half"], rows)
+    print_rows("overwritten without end", [*headings, "memory, mean of 2nd half"], rows)
     largest = max(case.footprint.log_max for case in found)
     good = largest <= LOG_BYTES_MAX
     print(
@@ -341,7 +300,7 @@ def print_restart(found: Restart, footprint: str) -> None:
         [f"node {node}", f"{found.first_write[node]:.2f}", f"{seconds:.2f}"]
         for node, seconds in found.first_read.items()
     ]
-    _table("after SIGKILL of all, s from start", ["first write answered", "first read answered"], rows)
+    print_rows("after SIGKILL of all, s from start", ["first write answered", "first read answered"], rows)
     worst = max(found.first_read.values())
     print(
         f"restart with {footprint}, up to {found.entries:,} entries to apply again: {worst:.2f} s; "
@@ -352,7 +311,7 @@ def print_restart(found: Restart, footprint: str) -> None:
 def print_transfer(found: Transfer) -> None:
     """Print how a follower came back, and what the clients saw of it."""
     rows = [_row(name, results) for name, results in _spells(found)]
-    _table(f"SET, {CLIENTS} clients, while a follower", _COLUMNS, rows)
+    print_rows(f"SET, {CLIENTS} clients, while a follower", _COLUMNS, rows)
     print(
         f"transfer of {_mib(found.bytes)} MiB in {found.transfer_seconds:.1f} s, "
         f"{found.bytes / MIB / found.transfer_seconds:.0f} MiB/s; the follower was level with the leader "
@@ -384,7 +343,7 @@ def print_comparison(pairs: Sequence[Pair]) -> None:
         _row("without checkpoints", [pair.without for pair in pairs]),
         _row("with checkpoints", [pair.with_checkpoints for pair in pairs]),
     ]
-    _table(f"SET, {CLIENTS} clients", _COLUMNS, rows)
+    print_rows(f"SET, {CLIENTS} clients", _COLUMNS, rows)
     ratios = sorted(pair.ratio for pair in pairs)
     ratio = statistics.geometric_mean(ratios)
     print(
@@ -399,7 +358,7 @@ def print_steps(steps: Sequence[Step], keys: int) -> None:
         [step.name, step.thread, str(len(step.times_ms)), f"{step.median_ms:.2f}", f"{step.longest_ms:.2f}"]
         for step in steps
     ]
-    _table(f"a checkpoint of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
+    print_rows(f"a checkpoint of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
     longest = max(steps, key=lambda step: step.longest_ms)
     print(
         f"longest step: {longest.longest_ms:.1f} ms of processor time ({longest.name}); "
@@ -447,13 +406,13 @@ def run(directory: Path, options: argparse.Namespace) -> tuple[bool, dict[str, o
     if parts != ("checkpoints",):
         with Ours(directory / "ours") as ours:
             if "footprint" in parts:
-                cases = [overwrite(ours, "one key", repeat(0), options.seconds)]
-                fill(ours, keys)
-                cases.append(overwrite(ours, f"{keys:,} keys", _random_keys(keys), options.seconds))
+                cases = [overwrite(ours, "one key", 1, options.seconds)]
+                fill(ours.leader_address(), range(keys))
+                cases.append(overwrite(ours, f"{keys:,} keys", keys, options.seconds))
                 good = print_footprint(cases)
                 document["footprint"] = [asdict(case) for case in cases]
             else:
-                fill(ours, keys)
+                fill(ours.leader_address(), range(keys))
             if "restart" in parts:
                 footprint = _describe(ours.cluster)
                 restarted = restart(ours)
@@ -484,14 +443,13 @@ def _describe(cluster: LocalCluster) -> str:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when the log outgrew its bound."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
         machine = Machine.inspect(directory)
         for line in machine.lines():
             print(line)
         print(
-            f"three nodes, values of {VALUE_BYTES} random bytes",
+            f"three nodes, values of {VALUE_BYTES} bytes",
             flush=True,
         )
         good, document = run(directory, options)
@@ -501,9 +459,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"storage: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

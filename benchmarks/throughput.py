@@ -23,7 +23,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from balsadb.errors import BalsaError
-from harness import BenchError, Machine, cpu_seconds, leave_on_signals
+from harness import BenchError, Machine, cpu_seconds, run_main
 from lan import Lan
 from loads import KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
 from report import Cell, Findings, Measurement, judge, print_table, print_verdicts
@@ -250,7 +250,6 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the benchmark; the exit status is 1 when a cell failed or leadership moved."""
     options = parse_options()
-    leave_on_signals()
     placements = ("leader",) if options.no_spread else ("leader", "spread")
     cells = [cell for cell in plan(options.clients, placements, options.rates) if options.only in cell.label]
     with ExitStack() as stack:
@@ -298,9 +297,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (BenchError, BalsaError) as error:
-        sys.exit(f"throughput: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

@@ -21,7 +21,6 @@ import argparse
 import asyncio
 import contextlib
 import resource
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -36,10 +35,10 @@ from harness import (
     BenchError,
     Machine,
     cpu_seconds,
-    leave_on_signals,
     pack_command,
     raft_fact,
     resp_call,
+    run_main,
     split_address,
 )
 from loads import load_resp
@@ -324,7 +323,6 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 def main() -> None:
     """Run it, and say which aims were missed."""
     options = parse_options()
-    leave_on_signals()
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
@@ -340,9 +338,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except BenchError as error:
-        sys.exit(f"waiters: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)

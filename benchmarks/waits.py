@@ -14,15 +14,14 @@ from __future__ import annotations
 import argparse
 import random
 import socket
-import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from harness import BenchError, Machine, leave_on_signals, pack_command, resp_call, split_address
-from loads import Writers
+from harness import Machine, pack_command, resp_call, run_main, split_address
+from loads import fill
 from report import print_rows
 from systems import Ours
 
@@ -35,7 +34,6 @@ ANSWER_SECONDS = 10.0
 PAUSE_SECONDS = 0.002
 AFTER_SECONDS = 5.0
 """What FLUSHALL leaves behind is cleared away meanwhile."""
-FILL_SECONDS = 900.0
 
 
 class Witness(threading.Thread):
@@ -73,20 +71,16 @@ class Witness(threading.Thread):
             self.error = f"{self._address}: {error}"
 
 
-def fill(ours: Ours, numbers: Iterator[int], together: bool = True) -> None:
-    """Set keys as fast as it goes."""
-    Writers(ours.leader_address(), numbers, VALUE_BYTES, together).wait(FILL_SECONDS)
-
-
 def phases(ours: Ours, keys: int) -> dict[str, Callable[[], object]]:
     """Return what happens, in order."""
-    some = random.Random(keys)
+    address, value = ours.leader_address(), "x" * VALUE_BYTES
+    some = random.Random(keys).choices(range(keys), k=keys // 8)
     return {
-        "fill": lambda: fill(ours, iter(range(keys))),
-        "overwrite an eighth": lambda: fill(ours, (some.randrange(keys) for _ in range(keys // 8)), False),
-        "FLUSHALL": lambda: resp_call(ours.leader_address(), "FLUSHALL", seconds=ANSWER_SECONDS),
+        "fill": lambda: fill(address, range(keys), value),
+        "overwrite an eighth": lambda: fill(address, some, value),
+        "FLUSHALL": lambda: resp_call(address, "FLUSHALL", seconds=ANSWER_SECONDS),
         "after it": lambda: time.sleep(AFTER_SECONDS),
-        "fill again": lambda: fill(ours, iter(range(keys))),
+        "fill again": lambda: fill(address, range(keys), value),
     }
 
 
@@ -129,7 +123,6 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run it; the exit status is 1 when a client had to wait for too long."""
     options = parse_options()
-    leave_on_signals()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         for line in Machine.inspect(Path(name)).lines():
             print(line)
@@ -144,9 +137,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except BenchError as error:
-        sys.exit(f"waits: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    run_main(main)
