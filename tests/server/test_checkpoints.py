@@ -296,3 +296,20 @@ def test_old_files_are_collected_in_a_worker_once_at_a_time(tmp_path):
                 await asyncio.sleep(0.001)
 
     writing(tmp_path, act)
+
+
+@pytest.mark.parametrize(("queued", "slices"), [(1, 1), (2, 10)])
+def test_checkpoints_that_queue_up_keep_pace_with_the_keys_that_change(tmp_path, monkeypatch, queued, slices):
+    done = []
+    monkeypatch.setattr(CheckpointWriter, "_step_checkpoint", lambda *_: done.append(True))
+
+    async def act(made):
+        made.writer.add([made.checkpoint(10 * number) for number in range(1, queued + 1)])
+        for number in range(10 * checkpoints_module.KEYS_A_SLICE):
+            made.machine.store.put(b"new:%d" % number, (b"v", 99, 0))
+        made.writer._step()
+        assert len(done) == slices
+        made.writer._step()
+        assert len(done) == slices + 1, "no key has changed since"
+
+    writing(tmp_path, act)

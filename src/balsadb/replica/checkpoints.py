@@ -46,8 +46,9 @@ class Checkpoints:
     def urgent(self) -> bool:
         """Tell whether a checkpoint is to be made even if no entry follows. Only a checkpoint gives the
         space of dropped records back."""
-        dropped = self._machine.store.dropped_records
-        return self.wanted or DROPPED_WEIGHT * dropped >= self._options.checkpoint_keys_max
+        store = self._machine.store
+        much = DROPPED_WEIGHT * store.dropped_records >= self._options.checkpoint_keys_max
+        return self.wanted or (much and not store.checkpoints)  # entries must not wait for others meanwhile
 
     @property
     def due(self) -> bool:

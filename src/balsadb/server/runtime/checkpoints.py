@@ -30,6 +30,11 @@ nearly the same entry, and without rests the p99 of clients is twice as high."""
 PATIENCE_SECONDS: Final = 0.004
 """A slice waits this long for the end of a turn; half of it when the next checkpoint is near. At any other
 moment it delays what has just arrived, which makes the p99 of clients a third higher."""
+KEYS_A_SLICE: Final = 32
+"""While checkpoints queue up, a slice is done for so many keys that change. Clients wait a little in each
+turn then, instead of all at once when the queue is full."""
+SLICES_MAX: Final = 64
+"""At a time."""
 
 
 class CheckpointWriter:
@@ -76,6 +81,8 @@ class CheckpointWriter:
         self._working: asyncio.Future[int] | None = None
         """What a worker thread does for the oldest checkpoint."""
         self._collecting = False
+        self._changed_keys = 0
+        """How many keys the next checkpoint had at the last step."""
 
     def add(self, checkpoints: Sequence[Checkpoint]) -> None:
         """Take new checkpoints."""
@@ -123,18 +130,23 @@ class CheckpointWriter:
             self._next = self._loop.call_later(share * PATIENCE_SECONDS, self._step)
 
     def _step(self) -> None:
-        """Do one slice: of what the checkpoint before has left to be forgotten, or else of the oldest
-        checkpoint."""
+        """Do the slices that are due: of what the checkpoint before has left to be forgotten, or else of the
+        oldest checkpoint."""
         self._next = None
         if self._stopped:
             return
         store = self._replica.machine.store
+        changed, self._changed_keys = store.changed_keys - self._changed_keys, store.changed_keys
+        slices = changed // KEYS_A_SLICE if len(self._queue) > 1 else 0
         try:
-            more = store.trim()
-            if self._queue and (not more or store.discarded.leaving):
-                self._step_checkpoint(store, self._queue[0])
-            elif not more:
-                return
+            for _ in range(max(1, min(slices, SLICES_MAX))):
+                more = store.trim()
+                if self._queue and (not more or store.discarded.leaving):
+                    self._step_checkpoint(store, self._queue[0])
+                elif not more:
+                    return
+                if self._working is not None or self._next is not None:
+                    break
         except BalsaError as error:
             stop_process(str(error))
         except Exception as error:  # RocksDB's, mostly: the disk is full
