@@ -11,7 +11,6 @@ from balsadb.replica.request import Request
 from balsadb.server.clients.connection import ClientConnection
 from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.settings import Settings
-from balsadb.server.clients.subscriptions import Subscriptions
 from balsadb.server.runtime.clock import Clock
 
 
@@ -77,12 +76,10 @@ class Rig:
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
         self.wakes = 0
-        self.subscriptions = Subscriptions(lambda *_: None)
         self.settings = Settings()
         self.events = 0
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)
-        self.tracking = self.registry.tracking
 
     def _submit(self, request, now_ms) -> None:
         request.order.held_bytes += request.size

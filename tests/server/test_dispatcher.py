@@ -23,11 +23,11 @@ REGISTRY = SimpleNamespace(
     sweeper=SimpleNamespace(idle_ms_max=0),
     forget=lambda client: None,
     slow_log=SlowLog(lambda: 0, lambda stopwatch: None),
+    subscriptions=Subscriptions(lambda client, data: None),
+    tracking=Tracking(lambda *_: None, lambda number: None, lambda *_: True, lambda wanted: None),
 )
 VIEW = SimpleNamespace(
     registry=REGISTRY,
-    subscriptions=Subscriptions(lambda client, data: None),
-    tracking=Tracking(lambda *_: None, lambda number: None, lambda *_: True, lambda wanted: None),
     settings=Settings(),
     events=0,
     status=lambda: SimpleNamespace(client_address="127.0.0.1:7001"),

@@ -118,8 +118,13 @@ class CheckpointWriter:
             self._next.cancel()
             self._step()
 
+    @property
+    def _is_waiting(self) -> bool:
+        """Tell whether the next step is up to a timer or a worker thread."""
+        return self._next is not None or self._working is not None
+
     def _go_on(self) -> None:
-        if self._next is not None or self._working is not None:
+        if self._is_waiting:
             return
         if len(self._queue) > 1 or self._replica.waits_for_checkpoints:
             self._next_from = 0.0
@@ -145,7 +150,7 @@ class CheckpointWriter:
                     self._step_checkpoint(store, self._queue[0])
                 elif not more:
                     return
-                if self._working is not None or self._next is not None:
+                if self._is_waiting:
                     break
         except BalsaError as error:
             stop_process(str(error))
