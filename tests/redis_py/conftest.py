@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
 
 sys.path.insert(0, str(Path(__file__).parent))  # lets the tests share `failures.py`
@@ -23,4 +24,8 @@ def cluster():
 
 @pytest.fixture
 def url(cluster):
-    return "balsadb://" + ",".join(cluster.servers)
+    """Of the cluster, without the keys of earlier tests."""
+    url = "balsadb://" + ",".join(cluster.servers)
+    with Redis.from_url(url) as client:
+        client.flushall()
+    return url

@@ -20,7 +20,8 @@ def test_a_killed_leader_is_a_pause(cluster, url):
         work = Work(client, SECONDS)
         work.start()
         assert kill_leaders(cluster, work.end, 2)
-        assert (set(work.report(client).values()), work.errors) == ({0}, {})
+        wrong = {name: count for name, count in work.report(client).items() if count}
+        assert (wrong, work.errors) == ({}, {})
         assert all(work.done.values())
 
 
