@@ -8,6 +8,7 @@ from balsadb.kv.awaited import awaited_by
 from balsadb.kv.batch import encode_batch
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.features import NEWEST
+from balsadb.kv.machine import StateMachine
 from balsadb.kv.refusals import WRONG_TYPE
 from balsadb.kv.reply import Blocked, NullArray, Refusal
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -275,3 +276,36 @@ def test_an_element_in_the_state_of_another_node_is_not_missed():
     assert rig.replica.install(base, state)
     rig.turn()
     assert len(rig.proposed()) == 2
+
+
+XREAD = [b"XREAD", b"BLOCK", b"0", b"STREAMS", b"s", b"$"]
+XADD = [b"XADD", b"s", b"1-0", b"f", b"v"]
+
+
+def read_stream(rig: Rig) -> Request:
+    """Submit an XREAD that waits for new entries."""
+    request = Request(ConnectionOrder(), RequestKind.READ, [XREAD], (), 1, 20)
+    request.waits = True
+    rig.replica.submit(request)
+    rig.turn()
+    return request
+
+
+def test_a_reader_behind_a_transaction_that_wrote_its_stream_waits(rig):
+    rig.replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [[b"EXEC", b"1"], XADD], (), 1, 20))
+    rig.turn()
+    read = read_stream(rig)
+    assert (read.replies, rig.replica.waiting) == (None, 1)
+    do(rig, "XADD s 2-0 g w")
+    assert b"2-0" in repr(read.replies).encode()
+
+
+@pytest.mark.parametrize("commands", [[[b"EXEC", b"1"], XADD], [[b"SET", b"a", b"1"], XADD]])
+def test_a_state_from_disk_has_no_change_behind_a_reader(commands):
+    """Or the reader would be woken again and again: after a start or a snapshot, until the next entry."""
+    level = encode_batch(1, 1, 1, [[RAISE_LEVEL, b"%d" % NEWEST]])
+    machine = StateMachine((1, 2, 3), *state_of(level, encode_batch(1, 1, 2, commands), noops=0))
+    blocked = machine.read(XREAD)
+    [name] = machine.names_of(awaited_by(XREAD, 0))
+    assert machine.changed_since(name, (blocked.since[0], 0))
+    assert not machine.changed_since(name, blocked.since)

@@ -218,6 +218,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             run = _run_transaction if argv[0] == EXEC else _run_transaction_once
             reply = run(space, commands, position, count)
             position += len(commands) if count is None else count
+            space.position = position  # a read that follows has seen all of the transaction
         elif space.spent > CHANGE_BYTES_MAX:
             reply = OVER_BUDGET
         else:

@@ -45,6 +45,8 @@ from balsadb.kv.users import Users
 
 _READS: Final = READS  # an imported name is looked up each time, compiled or not
 
+_END_OF_ENTRY: Final = 2**32
+"""A position behind every command of an entry."""
 ALL_SERVED: Final = 2**62
 """All clients that wait for a stream can read its new entries."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -157,7 +159,7 @@ class StateMachine:
         self._space.level, self._space.ahead_ms = bookkeeping.level, bookkeeping.ahead_ms
         self._space.scripts.load(bookkeeping.scripts)
         self._space.libraries = Libraries(bookkeeping.libraries)
-        self._space.index = bookkeeping.index
+        self._space.index, self._space.position = bookkeeping.index, _END_OF_ENTRY
         self._space.history.begin(bookkeeping.index)
         self._space.choose_events(bookkeeping.events)
         self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)

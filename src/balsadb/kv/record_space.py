@@ -52,7 +52,7 @@ class RecordSpace:
         self.index: i64 = 0
         """Log index of the entry under way."""
         self.position: i64 = 0
-        """Position of the command under way in its batch."""
+        """Position of the running command in its batch. For a read: no record has a later one."""
         self.looked = 0
         """Items that commands have looked at, so that a script can pay for them."""
 
