@@ -6,6 +6,8 @@ import random
 
 import pytest
 
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.features import NEWEST
 from balsadb.kv.hyperloglog import REGISTERS, registers_of, sketch_of
 
 OF_REDIS = b"HYLL\x01\x00\x00\x00" + b"\x00" * 7 + b"\x80" + b"`\xf3\x80P\xb1\x84K\xfb\x80BZ"
@@ -46,3 +48,12 @@ def test_another_string_is_no_sketch(fed):
     assert fed.do("PFADD hll a") == "-WRONGTYPE Key is not a valid HyperLogLog string value."
     fed.batch("DEL hll", "PFADD hll a b c", [b"SETRANGE", b"hll", b"4", b"\0"])  # said to be dense
     assert fed.read("PFCOUNT hll") == "-WRONGTYPE Key is not a valid HyperLogLog string value."
+
+
+@pytest.mark.parametrize("rank", [50, 51, 52, 63])
+def test_the_count_of_full_registers_is_the_greatest_integer(fed, rank):
+    fed.do([RAISE_LEVEL, b"%d" % NEWEST])
+    fed.do([b"SET", b"hll", sketch_of(bytearray([rank]) * REGISTERS)])
+    assert fed.read("PFCOUNT hll") == 2**63 - 1
+    assert fed.batch("EXEC 2", "INCR views", "PFCOUNT hll other") == [[1, 2**63 - 1]]
+    assert fed.do([b"EVAL", b"return redis.call('pfcount', 'hll') >= 2^63", b"0"]) == 1

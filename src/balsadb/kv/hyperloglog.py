@@ -18,6 +18,8 @@ import math
 import re
 from typing import Final
 
+from balsadb.kv.commands.numbers import INTEGER_MAX
+
 REGISTERS: Final = 1 << 14
 _HEADER_BYTES: Final = 16
 _DENSE: Final = b"HYLL\x00"
@@ -147,6 +149,8 @@ def estimate(registers: bytearray) -> int:
     for rank in range(_RANKS, 0, -1):
         total = 0.5 * (total + counts[rank])
     total += REGISTERS * _sigma(counts[0] / REGISTERS)
+    if not total:  # every register is full: only a string that was SET has that
+        return INTEGER_MAX
     return math.floor(_ALPHA * REGISTERS * REGISTERS / total + 0.5)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.numbers import INTEGER_MAX
 from balsadb.kv.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.records import StringRecord
@@ -57,7 +58,9 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
 @_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")
 def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return about how many different elements were counted, in all keys together."""
-    return estimate(_union(space, argv[1:]))
+    count = estimate(_union(space, argv[1:]))
+    # Replies and sessions hold 64 bits. A script takes a double, and must get the same on older members.
+    return count if space.scripting else min(count, INTEGER_MAX)
 
 
 @_hyperloglog.command(
