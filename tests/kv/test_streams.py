@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.pages import decode_page
+
 INVALID = "-ERR Invalid stream ID specified as stream command argument"
 
 
@@ -145,3 +147,25 @@ def test_what_only_xreadgroup_takes_is_named(fed):
         refusal = f"-ERR The {name} option is only supported by XREADGROUP. You called XREAD instead."
         assert fed.read(f"XREAD {option} STREAMS s 0") == refusal
     assert fed.do("XREADGROUP COUNT 1 NOACK STREAMS s >") == "-ERR Missing GROUP option for XREADGROUP"
+
+
+def test_memory_usage_is_that_of_the_stream_as_it_is_read_from_disk(fed):
+    """A script can act on it, so a node that has restarted must tell the same."""
+    fill(fed, "s", 5)
+    fed.do("XGROUP CREATE s g 0")
+    sizes = set()
+    for command in (
+        "XREADGROUP GROUP g ann COUNT 2 STREAMS s >",
+        "XREADGROUP GROUP g bob STREAMS s 0",
+        "XGROUP CREATECONSUMER s g carla",
+        "XCLAIM s g dmitri 0 1-0",
+        "XAUTOCLAIM s g elisabeth 0 0",
+        "XGROUP DELCONSUMER s g ann",
+        "XGROUP DELCONSUMER s g elisabeth",
+        "XGROUP DESTROY s g",
+    ):
+        fed.do(command)
+        [stream] = [record[0] for record in fed.data().values()]
+        assert stream.size == decode_page(stream.encode()).size, command
+        sizes.add(fed.read("MEMORY USAGE s"))
+    assert len(sizes) == 8

@@ -16,6 +16,7 @@ from typing import Any
 import hiredis
 import pytest
 
+from balsadb.kv.pages import Page, decode_page
 from balsadb.kv.reply import Reply
 from balsadb.resp.encode import encode_reply
 from kv.test_against_redis import Redis, Upgraded, fits, is_read, redis  # noqa: F401 - a fixture
@@ -407,3 +408,15 @@ def test_random_transactions_get_the_replies_of_redis(redis: Redis, seed: int) -
         assert isinstance(replies, list)
         for argv, reply, theirs in zip(block, replies, expected, strict=True):
             compare(redis, argv, reply, theirs)
+
+
+@pytest.mark.parametrize("seed", [0, 1])
+def test_every_page_has_the_size_that_it_has_when_it_is_read_from_disk(seed: int) -> None:
+    """MEMORY USAGE shows it, and pages split by it."""
+    draw, ours = Draw(seed, GRAMMAR + FIELD_EXPIRY), Upgraded()
+    for _ in range(100):
+        commands = [draw.command() for _ in range(20)]
+        ours.ask(commands, [])
+        for name, (value, *_) in ours.machine.store.sorted_items():
+            if isinstance(value, Page):
+                assert value.size == decode_page(value.encode()).size, (name, commands)

@@ -11,7 +11,7 @@ import struct
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.kv.commands.numbers import integer
-from balsadb.kv.pages import Collection, empty_leaf
+from balsadb.kv.pages import Collection, empty_leaf, weight
 from balsadb.kv.tree import ABSENT, Tree
 
 if TYPE_CHECKING:
@@ -226,9 +226,10 @@ class Stream:
 class Group:
     """One group of consumers."""
 
-    __slots__ = ("by_consumer", "pending", "plain")
+    __slots__ = ("_collection", "by_consumer", "pending", "plain")
 
     def __init__(self, space: Keyspace, collection: Collection, plain: list[Any]) -> None:
+        self._collection = collection
         self.plain = plain
         """As it stands in the stream; see `NAME` and its like."""
         self.pending = Tree(space, collection, plain[ROOT])
@@ -253,7 +254,7 @@ class Group:
         found = self.find_consumer(name)
         if found is None:
             found = [name, now_ms, -1, 0]
-            self.plain[CONSUMERS].append(found)
+            self._add_consumer(found)
         return found
 
     def take_over(self, consumer: list[Any], pending: list[tuple[bytes, int, int]]) -> None:
@@ -263,7 +264,11 @@ class Group:
             self.pending.put(id, [consumer[WHO], now_ms, times])
             self.by_consumer.add(_prefix(consumer[WHO]) + id)
         consumer[PENDING] = len(pending)
+        self._add_consumer(consumer)
+
+    def _add_consumer(self, consumer: list[Any]) -> None:
         self.plain[CONSUMERS].append(consumer)
+        self._collection.size += weight(consumer)
 
     def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
         """Let an entry be pending with a consumer, also when it was pending with another one."""
@@ -302,6 +307,7 @@ class Group:
         for id in ids:
             self.acknowledge(id)
         self.plain[CONSUMERS].remove(consumer)
+        self._collection.size -= weight(consumer)
         return len(ids)
 
     def _count(self, name: bytes, change: int) -> None:
