@@ -1,17 +1,15 @@
-"""A cluster of the first release is upgraded node by node while clients write and read (docs/operations.md).
+"""A cluster of each release is upgraded node by node while clients write and read (docs/operations.md).
 
-BALSADB_UPGRADE_SECONDS says for how long they do so before and after each node's turn.
+With BALSADB_UPGRADE_SECONDS they do so for that much longer before and after each node's turn.
 """
 
 from __future__ import annotations
 
 import asyncio
-import io
 import os
 import re
 import subprocess
 import sys
-import tarfile
 import threading
 import time
 from contextlib import closing
@@ -23,12 +21,15 @@ import pytest
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
 from e2e.load import Appender, Connection, expected, wait_until
-from installed import require
+from installed import require, unpack
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "fa77618"
-"""The commit that became 0.1.0."""
-SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0.5"))
+RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18"}
+"""The commit of each."""
+FIRST = "0.1.0"
+SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
+APPENDS = 20
+"""What each client gets done, at least, before and after a node's turn."""
 NEW = {
     "HSET hash field value": 1,
     "LPUSH list a b": 2,
@@ -38,26 +39,29 @@ NEW = {
     "PUBLISH news hello": 0,
     "EVAL return(redis.call('LLEN',KEYS[1])) 1 list": 2,
 }
-"""Commands that the release does not know, with the answers of today."""
+"""Commands that the first release does not know, with the answers of today."""
 HELD_BACK = re.compile(r"TRYAGAIN node (\d) runs an older version")
 
 
+@pytest.fixture(scope="module", params=RELEASES)
+def version(request) -> str:
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def release(tmp_path_factory) -> Path:
+def release(version, tmp_path_factory) -> Path:
     """Return the sources of the release."""
     target = tmp_path_factory.mktemp("release")
-    archive = subprocess.run(
-        [require("git"), "-C", ROOT, "archive", RELEASE, "src"], capture_output=True, check=False
-    )
-    if archive.returncode:
-        pytest.skip(f"this checkout has no commit {RELEASE}")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as file:
-        file.extractall(target, filter="data")
+    line = [require("git"), "-C", ROOT, "archive", "-o", target / "src.tar", RELEASES[version], "src"]
+    if subprocess.run(line, capture_output=True, check=False).returncode:
+        pytest.skip(f"this checkout has no commit {RELEASES[version]}")
+    unpack(target / "src.tar", target)
     return target / "src"
 
 
 def serve_of(release: Path) -> list[str]:
-    return ["env", f"PYTHONPATH={release}", sys.executable, "-P", "-m", "balsadb.cli.serve"]
+    start = "runpy.run_module('balsadb.cli.serve', run_name='__main__')"
+    return [sys.executable, "-P", "-c", f"import runpy, sys; sys.path.insert(0, {str(release)!r}); {start}"]
 
 
 def ask(cluster: LocalCluster, node: int, command: str):
@@ -79,7 +83,15 @@ async def work(servers: list[str], number: int, stop: threading.Event) -> tuple[
     return count, longest
 
 
-def upgrade(older: LocalCluster, newer: LocalCluster) -> list[Appender]:
+def let_write(appenders: list[Appender]) -> None:
+    time.sleep(SECONDS)
+    goals = [(one, one.acknowledged + APPENDS) for one in appenders]
+    wait_until(
+        lambda: all(one.errors or one.acknowledged >= goal for one, goal in goals), 60, "clients write"
+    )
+
+
+def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appender]:
     """Exchange the program of each node, while clients of the other two go on; return those."""
     appenders: list[Appender] = []
     for node in older.nodes:
@@ -91,13 +103,16 @@ def upgrade(older: LocalCluster, newer: LocalCluster) -> list[Appender]:
         ]
         for appender in some:
             appender.start()
-        time.sleep(SECONDS)
-        older.stop(node)
-        newer.start(node)
-        newer.wait_ready()
-        check_new_commands(newer, node)
-        time.sleep(SECONDS)
-        stop.set()
+        try:
+            let_write(some)
+            older.stop(node)
+            newer.start(node)
+            newer.wait_ready()
+            if version == FIRST or node == len(older.nodes):
+                check_new_commands(newer, node)
+            let_write(some)
+        finally:
+            stop.set()
         for appender in some:
             appender.join(30)
         appenders += some
@@ -122,11 +137,11 @@ def is_held_back(cluster: LocalCluster, node: int) -> bool:
     return "TRYAGAIN" in str(ask(cluster, node, "HLEN hash"))
 
 
-async def play(older: LocalCluster, newer: LocalCluster) -> None:
+async def play(older: LocalCluster, newer: LocalCluster, version: str) -> None:
     stop = threading.Event()
     clerks = [asyncio.create_task(work(older.servers, number, stop)) for number in range(4)]
     try:
-        appenders = await asyncio.to_thread(upgrade, older, newer)
+        appenders = await asyncio.to_thread(upgrade, older, newer, version)
     finally:
         stop.set()
     done = await asyncio.gather(*clerks)
@@ -148,13 +163,15 @@ async def play(older: LocalCluster, newer: LocalCluster) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(120 + 12 * SECONDS)
-def test_a_cluster_is_upgraded_node_by_node_while_clients_write(release, tmp_path):
+def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release, tmp_path):
     with (
         LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
         closing(LocalCluster(directory=tmp_path)) as newer,
     ):
-        assert "unknown command" in str(ask(older, 1, "HSET hash field value"))
-        asyncio.run(play(older, newer))
+        assert f"event=started version={version} " in older.nodes[1].log_path.read_text()
+        if version == FIRST:
+            assert "unknown command" in str(ask(older, 1, "HSET hash field value"))
+        asyncio.run(play(older, newer, version))
         index, digest = ask(newer, 1, "RAFT DIGEST")
         for node in (2, 3):
             assert ask(newer, node, f"RAFT DIGEST {index}") == [index, digest]
