@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from certificates import certificates, client_tls, server_settings
+from server.lone_node import lone_node
 
 __all__ = ["certificates"]
 
@@ -23,3 +27,37 @@ def test_a_program_of_the_first_release_runs(certificates):
         command = [sys.executable, "-P", str(PROGRAM), secured.servers[0]]
         done = subprocess.run(command, cwd=certificates, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, "b'hello world'\n"), done.stderr
+
+
+def test_a_node_gives_its_open_connections_oldest_first(tmp_path):
+    async def play() -> None:
+        async with lone_node(tmp_path) as node:
+            assert not node.clients()
+            writers = []
+            for name in (b"first", b"second"):
+                reader, writer = await asyncio.open_connection(*node.config.listen.split(":"))
+                writer.write(b"CLIENT SETNAME %b\r\n" % name)
+                assert await reader.readline() == b"+OK\r\n"
+                writers.append(writer)
+            addresses = ["{}:{}".format(*writer.get_extra_info("sockname")) for writer in writers]
+            assert [client.address for client in node.clients()] == addresses
+            assert [client.name for client in node.clients()] == [b"first", b"second"]
+            for writer in writers:
+                writer.close()
+                await writer.wait_closed()
+            while node.clients():  # noqa: ASYNC110
+                await asyncio.sleep(0.005)
+
+    asyncio.run(play())
+
+
+@pytest.mark.slow
+def test_inspect_reads_its_variable_of_the_first_release_and_not_that_of_bench():
+    with LocalCluster(1) as cluster:
+        with BlockingClerk(cluster.servers) as clerk:
+            clerk.put("greeting", "hello")
+        cluster.stop()
+        line = [sys.executable, "-m", "balsadb", "inspect", cluster.nodes[1].data_dir]
+        for value, prints_keys in ("true", True), ("100000", False):
+            text = subprocess.check_output(line, env=os.environ | {"BALSADB_KEYS": value}, text=True)
+            assert (text == "greeting\n") == prints_keys

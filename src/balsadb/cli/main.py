@@ -470,6 +470,8 @@ def inspect(
     """
     from balsadb.cli import inspect as commands
 
+    # The flag's variable in 0.1.0. Any other value is meant for `balsadb bench`.
+    keys = keys or os.environ.get("BALSADB_KEYS", "").strip().lower() in ("1", "true", "t", "yes", "y", "on")
     if get is not None:
         sound = commands.get(directory, get, db or 0)
     elif keys or prefix:
