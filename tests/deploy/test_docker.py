@@ -50,7 +50,7 @@ def served_paths() -> set[str]:
 
 def test_every_instruction_is_one_of_dockers():
     known = {"FROM", "WORKDIR", "COPY", "RUN", "ENV", "USER", "VOLUME", "EXPOSE", "STOPSIGNAL"}
-    assert {name for name, _ in STEPS} <= known | {"HEALTHCHECK", "ENTRYPOINT", "CMD"}
+    assert {name for name, _ in STEPS} <= known | {"ARG", "HEALTHCHECK", "ENTRYPOINT", "CMD"}
 
 
 def test_it_has_two_stages_of_one_pinned_image_and_only_the_environment_is_taken_over():

@@ -1,0 +1,156 @@
+# Tests, builds and publishes the version that a tag names (docs/releasing.md).
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version
+        run: |
+          version="$(python3 -c 'import runpy; print(runpy.run_path("src/balsadb/version.py")["__version__"])')"
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::the tag is $GITHUB_REF_NAME, but src/balsadb/version.py says $version"
+            exit 1
+          fi
+
+  test:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:  # .ci/run installs Debian's packages, and some tests make network namespaces
+      image: python:3.11-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0  # tests upgrade clusters of earlier releases
+          persist-credentials: false
+      - name: Let git read a checkout of another user
+        run: git config --system --add safe.directory '*'
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - name: Install actionlint, which Debian does not have
+        run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+      - run: .ci/run
+
+  plain:
+    needs: version
+    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - { package: balsadb, folder: . }
+          - { package: balsadb-client, folder: client }
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the sdist, and the wheel from it
+        run: pipx run build --outdir dist ${{ matrix.folder }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.package }}.plain
+          path: dist/
+          if-no-files-found: error
+
+  compiled:
+    needs: version
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build a wheel for each Python, as pyproject.toml says
+        run: pipx run --spec 'cibuildwheel>=3.0' cibuildwheel --platform linux --archs native --output-dir dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: balsadb.${{ matrix.runner }}
+          path: dist/
+          if-no-files-found: error
+
+  image:
+    needs: version
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, arch: amd64 }
+          - { runner: ubuntu-24.04-arm, arch: arm64 }
+    runs-on: ${{ matrix.runner }}
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the image and start it once
+        run: |
+          docker build --build-arg BALSADB_NATIVE=pgo --tag "balsadb:$ARCH" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          docker run --rm "balsadb:$ARCH" --version | grep compiled
+          docker save --output "$ARCH.tar" "balsadb:$ARCH"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image.${{ matrix.arch }}
+          path: ${{ matrix.arch }}.tar
+          if-no-files-found: error
+
+  # The jobs that may publish run no code of the repository.
+  publish-packages:
+    needs: [test, plain, compiled, image]
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        package: [balsadb, balsadb-client]
+    environment: ${{ matrix.package }}
+    permissions:
+      id-token: write  # trusted publishing
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: ${{ matrix.package }}.*
+          merge-multiple: true
+          path: dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  publish-image:
+    needs: [test, plain, compiled, image]
+    runs-on: ubuntu-24.04
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: image.*
+          merge-multiple: true
+      - name: Push one name for both processors
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/balsadb:${GITHUB_REF_NAME#v}"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          for arch in amd64 arm64; do
+            docker load --input "$arch.tar"
+            docker tag "balsadb:$arch" "$image-$arch"
+            docker push "$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
