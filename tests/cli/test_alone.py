@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 
@@ -13,17 +14,18 @@ import redis
 from balsadb import BlockingClerk
 from balsadb.address import parse_address
 from balsadb.cli.alone import OF_A_CLUSTER, complete, state_directory
-from balsadb.errors import ProtocolError, UsageError
+from balsadb.cli.claims import claim
+from balsadb.errors import NoServer, ProtocolError, UsageError
 from balsadb.server.config import make_config
 from balsadb.storage.meta import Meta, encode_meta
-from balsadb.testing import LocalCluster
+from balsadb.testing import LocalCluster, _choose_ports
 
 
 @pytest.fixture(autouse=True)
 def ports(monkeypatch):
     """Let those that are taken be known to the test."""
     taken = set()
-    monkeypatch.setattr("balsadb.cli.alone.is_free", lambda host, port: port not in taken)
+    monkeypatch.setattr("balsadb.cli.alone.claim", lambda host, ports: taken.isdisjoint(ports))
     return taken
 
 
@@ -126,16 +128,41 @@ def test_a_node_that_joins_others_on_this_machine_is_told_its_directory_alone(tm
     )
     ports |= {7004, 9005}
     assert complete(joining)["id"] == 6
-    assert asked == [(("127.0.0.1", 7001), ["RAFT", "STATUS"])] * 2
+    assert asked == [(("127.0.0.1", 7001), ["RAFT", "STATUS"])] * 4
     # Another node may have got that id while this one started, and its ports: then the next start asks again.
     (tmp_path / "META").write_bytes(encode_meta(Meta(5, b"s" * 16, "")))
     assert complete(joining)["id"] == 6
     # Later starts ask nothing: the others may be down as well.
     (tmp_path / "META").write_bytes(encode_meta(Meta(5, b"s" * 16, "", met={1: b"1" * 16})))
     assert complete(joining)["peer_listen"] == "127.0.0.1:8005"
-    assert len(asked) == 3
+    assert len(asked) == 6
     with pytest.raises(UsageError, match="the data of node 5, which joined others"):
         complete({"data_dir": str(tmp_path)})
+
+
+def test_a_node_waits_for_the_one_that_it_joins_and_leaves_an_id_that_was_used_meanwhile(
+    tmp_path, monkeypatch
+):
+    answers = [NoServer("not yet"), {b"voters": [1]}, {b"voters": [1, 2]}, {b"voters": [1, 2]}]
+
+    def ask(*_):
+        if isinstance(answer := answers.pop(0), Exception):
+            raise answer
+        return answer
+
+    monkeypatch.setattr("balsadb.client.ask.ask", ask)
+    assert complete({"join": "127.0.0.1:7001", "data_dir": str(tmp_path)})["id"] == 3
+
+
+def test_ports_are_claimed_once_and_all_or_none_and_a_server_can_listen_there():
+    ((one, two, three),) = _choose_ports(1, None, "127.0.0.1")
+    with socket.create_server(("127.0.0.1", three)):
+        assert not claim("127.0.0.1", [one, three])
+    assert claim("127.0.0.1", [one])
+    assert not claim("127.0.0.1", [two, one])
+    assert claim("127.0.0.1", [two])
+    assert not claim("127.0.0.1", [65_536])
+    socket.create_server(("127.0.0.1", one)).close()
 
 
 def test_an_address_that_is_no_client_port_is_named_with_its_flag(tmp_path, monkeypatch):

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections.abc import Mapping
 from typing import Final
 
 from balsadb.address import is_loopback, parse_address
+from balsadb.cli.claims import claim
 from balsadb.errors import DataError, NoServer, OutcomeUnknown, ProtocolError, UsageError
 from balsadb.server.config import parse_members
 from balsadb.storage.meta import META_BYTES_MAX, Meta, decode_meta
-from balsadb.testing import is_free
 
 HOST: Final = "127.0.0.1"
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
@@ -20,6 +21,9 @@ PORTS_TRIED: Final = 100
 """Another program may have the last two; the next ones do as well."""
 ASK_SECONDS: Final = 5.0
 """How long the cluster that a node joins may take to say which ids it knows."""
+START_SECONDS: Final = 10.0
+"""How long the server that it asks may take to listen: they may have been started together."""
+PAUSE_SECONDS: Final = 0.1
 
 OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen")
 """One of these flags means a node of a cluster, so a slip must not start a database of one node."""
@@ -60,13 +64,34 @@ def _beside(given: Mapping[str, object]) -> dict[str, object]:
         raise UsageError("--data-dir is missing; each node has a directory of its own: write --data-dir DIR")
     meta = _identity(str(given["data_dir"]))
     # A first start that failed may have had an id that another node got meanwhile.
-    node = _next_id(given) if meta is None or meta.unknown else meta.node_id
-    ports = {"listen": CLIENT_PORT, "peer_listen": PEER_PORT, "http_listen": HTTP_PORT}
-    return {"id": node, **{name: f"{HOST}:{port + node - 1}" for name, port in ports.items()}, **given}
+    if meta is None or meta.unknown:
+        node = _next_id(given)
+    else:
+        node = meta.node_id
+        claim(HOST, _ports(node).values())  # it may not be a member yet; if they are taken, its start says so
+    return {"id": node, **{name: f"{HOST}:{port}" for name, port in _ports(node).items()}, **given}
+
+
+def _ports(node: int) -> dict[str, int]:
+    first = {"listen": CLIENT_PORT, "peer_listen": PEER_PORT, "http_listen": HTTP_PORT}
+    return {name: port + node - 1 for name, port in first.items()}
 
 
 def _next_id(given: Mapping[str, object]) -> int:
-    """Return an id that the cluster has never had, and whose ports are free."""
+    """Return an id that the cluster has never had. To claim its ports is to claim the id."""
+    first = max(_known_ids(given), default=0) + 1
+    ids = range(first, first + PORTS_TRIED)
+    for node in ids:
+        # Asked again: the node that had the claim before may have joined and stopped since.
+        if claim(HOST, _ports(node).values()) and node not in _known_ids(given):
+            return node
+    raise UsageError(
+        f"the ports of the nodes {ids[0]} to {ids[-1]} are taken; write --id, --listen and --peer-listen"
+    )
+
+
+def _known_ids(given: Mapping[str, object]) -> set[int]:
+    """Ask the cluster for the ids that its members have or had."""
     # Here and not above: a node that joins nothing asks nothing.
     from balsadb.client.ask import ask, pairs
     from balsadb.client.credentials import make_credentials
@@ -75,15 +100,18 @@ def _next_id(given: Mapping[str, object]) -> int:
     file = given.get("password_file")
     login = None if file is None else make_credentials(None, read_password_file(str(file)))
     address = parse_address(str(given["join"]), "--join")
-    try:
-        status = pairs(ask(address, ["RAFT", "STATUS"], ASK_SECONDS, login))
-    except (ProtocolError, NoServer, OutcomeUnknown) as error:
-        raise UsageError(f"--join {given['join']}: no cluster answers clients there ({error})") from None
-    lists = ("voters", "outgoing_voters", "learners", "removed")
-    newest = max((node for name in lists for node in status.get(name, ())), default=0)
-    ids = range(newest + 1, newest + PORTS_TRIED)
-    ports = (CLIENT_PORT, PEER_PORT, HTTP_PORT)
-    return next((id for id in ids if all(is_free(HOST, port + id - 1) for port in ports)), ids[0])
+    deadline = time.monotonic() + START_SECONDS
+    while True:
+        try:
+            status = pairs(ask(address, ["RAFT", "STATUS"], ASK_SECONDS, login))
+        except (ProtocolError, NoServer, OutcomeUnknown) as error:
+            if not isinstance(error, NoServer) or time.monotonic() >= deadline:
+                reason = f"no cluster answers clients there ({error})"
+                raise UsageError(f"--join {given['join']}: {reason}") from None
+            time.sleep(PAUSE_SECONDS)
+        else:
+            lists = ("voters", "outgoing_voters", "learners", "removed")
+            return {node for name in lists for node in status.get(name, ())}
 
 
 def _began_as(directory: str) -> dict[int, str]:
@@ -107,4 +135,4 @@ def _identity(directory: str) -> Meta | None:
 
 
 def _free(port: int) -> int:
-    return next((p for p in range(port, port + PORTS_TRIED) if is_free(HOST, p)), port)
+    return next((p for p in range(port, port + PORTS_TRIED) if claim(HOST, [p])), port)
