@@ -60,7 +60,7 @@ async def redis(node: Node, *commands: bytes) -> list[bytes]:
 
 async def get(node: Node, path: str) -> tuple[int, dict[str, str], bytes]:
     """Ask the HTTP port; returns status, headers in lower case, body."""
-    host, port = str(node.config.http_listen).split(":")
+    host, port = str(node.http_address).split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     try:
         writer.write(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())

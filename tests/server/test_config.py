@@ -16,7 +16,7 @@ def test_the_minimum_gets_the_documented_defaults():
         data_dir="d",
         listen="127.0.0.1:7001",
         peer_listen="127.0.0.1:8001",
-        http_listen=None,
+        http_listen="auto",
         cluster={1: "127.0.0.1:8001", 2: "127.0.0.1:8002", 3: "127.0.0.1:8003"},
         advertise="127.0.0.1:7001",
         election_timeout_ms=500,
@@ -24,6 +24,11 @@ def test_the_minimum_gets_the_documented_defaults():
         snapshot_log_bytes=64 * 1024 * 1024,
         request_timeout_ms=2500,
     )
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("off", None), ("OFF\r\n", None), ("Auto", "auto")])
+def test_the_http_port_may_be_left_out_or_left_to_the_node(typed, meant):
+    assert make_config({**MINIMAL, "http_listen": typed}).http_listen == meant
 
 
 def test_bounds_on_clients_are_those_of_redis_unless_others_are_given():

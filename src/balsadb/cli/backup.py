@@ -241,7 +241,10 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
         return list(dict.fromkeys(found))
     if contact.is_default:
         return parse_addresses(DEFAULT_FROM)
-    raise NoServer(f"no server says that it has an HTTP port which can be reached from here; {_NAME_THEM}")
+    raise NoServer(
+        "no server says that it has an HTTP port which can be reached from here; "
+        f"start one with --http-listen HOST:9001, or {_NAME_THEM}"
+    )
 
 
 def _fetch_from_any(

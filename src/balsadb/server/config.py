@@ -47,6 +47,11 @@ BACKUPS_MAX = 100_000
 MASTER_NAMES_MAX = 64
 """Names of the one master; each is a line of its own in what clients of Redis Sentinel read."""
 
+AUTO = "auto"
+"""As `--http-listen`: the node chooses the address, see `observability.http_address`."""
+OFF = "off"
+"""As `--http-listen`: there is no HTTP port."""
+
 
 class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that `balsadb serve` can be told. Addresses are `HOST:PORT` texts that parse."""
@@ -60,7 +65,8 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     peer_listen: str
     """Where the other servers connect."""
     http_listen: str | None = None
-    """Where the dashboard, /metrics and the other pages answer; None: nowhere."""
+    """Where the dashboard, /metrics and the other pages answer; `AUTO`: where the node chooses; None:
+    nowhere."""
     dashboard_commands: str = "yes"
     """Whether the dashboard runs commands: yes, read-only or no."""
     cluster: dict[int, str]
@@ -220,7 +226,7 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         data_dir=identity.data_dir,
         listen=listen,
         peer_listen=_address(given.get("peer_listen", cluster.get(node_id)), "peer_listen"),
-        http_listen=_address(given["http_listen"], "http_listen") if "http_listen" in given else None,
+        http_listen=_http_address(given.get("http_listen", AUTO)),
         cluster=cluster,
         join=_address(given["join"], "join") if "join" in given else None,
         dial=_members(given.get("dial", ""), "dial"),
@@ -420,6 +426,13 @@ def _choice(value: object, name: str, choices: Sequence[str]) -> str:
 
 def _address(value: object, name: str) -> str:
     return format_address(*parse_address(_text(value, name), _flag(name)))
+
+
+def _http_address(value: object) -> str | None:
+    word = str(value).strip().lower()
+    if word == OFF:
+        return None
+    return AUTO if word == AUTO else _address(value, "http_listen")
 
 
 def _number(value: object, name: str, low: int, high: int) -> int:

@@ -26,9 +26,10 @@ def serve(
     http_listen: Annotated[
         str | None,
         typer.Option(
-            metavar="HOST:PORT",
+            metavar="HOST:PORT|auto|off",
             envvar="BALSADB_HTTP_LISTEN",
-            help="Where the dashboard, /metrics, /readyz and others answer.",
+            help="Where the dashboard, backups, /metrics and /readyz answer.  "
+            "[default: auto, 2000 above --listen]",
         ),
     ] = None,
     dashboard_commands: Annotated[
@@ -245,7 +246,7 @@ def serve(
     \b
     balsadb serve
     balsadb serve --join 127.0.0.1:7001 --data-dir two
-    balsadb serve --id 1 --data-dir /var/lib/balsadb --listen db1:7001 --http-listen db1:9001 \\
+    balsadb serve --id 1 --data-dir /var/lib/balsadb --listen db1:7001 \\
                   --cluster 1=db1:8001,2=db2:8001,3=db3:8001
     balsadb serve --id 4 --data-dir /var/lib/balsadb --listen db4:7001 --peer-listen db4:8001 --join db1:7001
     balsadb serve --config node-1.toml

@@ -21,12 +21,14 @@ from balsadb.errors import UsageError
 from balsadb.password_file import read_password_file
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.sentinel import MasterWatch
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.listener import Listener
 from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.settings import Settings
-from balsadb.server.config import ServeConfig
+from balsadb.server.config import AUTO, ServeConfig
+from balsadb.server.observability import http_address
 from balsadb.server.observability.backups import Backups
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.observability.introspection import Introspection, Parts
@@ -67,6 +69,8 @@ class Node:
         self.config = config
         self.settings = Settings()
         """Settings of Redis that are kept for CONFIG GET."""
+        self.http_address: str | None = None
+        """Where its HTTP port is, once that is open."""
         self._clock = Clock()
         self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
@@ -184,7 +188,9 @@ class Node:
         stack.callback(self._listener.close)
         stack.push_async_callback(self._drain)
         backups = Backups(self._driver, self._checkpoints, f"{data.directory.group_path}/outgoing/backup")
-        if config.http_listen is not None:
+        if config.http_listen == AUTO:
+            await self._start_http_anywhere(stack, backups)
+        elif config.http_listen is not None:
             await self._start_http(stack, config.http_listen, backups)
         if config.backup_dir is not None:
             self._schedule_backups(stack, config.backup_dir, backups)
@@ -205,7 +211,7 @@ class Node:
             boot=self.replica.boot,
             listen=config.listen,
             peer_listen=config.peer_listen,
-            http_listen=config.http_listen,
+            http_listen=self.http_address,
             advertise=config.advertise,
             data_dir=config.data_dir,
             cluster_id=self._data.directory.meta.cluster_id.hex() or None,
@@ -327,6 +333,14 @@ class Node:
         answers = await asyncio.gather(*questions, return_exceptions=True)
         return [report for answer in answers if (report := read_report(answer)) is not None]
 
+    async def _start_http_anywhere(self, stack: contextlib.AsyncExitStack, backups: Backups) -> None:
+        """Open the HTTP port at the first address that can be had; without one the node serves, too."""
+        for address in http_address.candidates(self.config, self.replica.configuration.members):
+            with contextlib.suppress(UsageError):
+                await self._start_http(stack, address, backups)
+                return
+        event_log.caution("there is no HTTP port for backups and monitoring; give --http-listen HOST:PORT")
+
     async def _start_http(self, stack: contextlib.AsyncExitStack, address: str, backups: Backups) -> None:
         # aiohttp takes 200 ms to import, so only where it is used.
         from balsadb.server.observability import http
@@ -346,11 +360,12 @@ class Node:
             reads_only = self.config.dashboard_commands == "read-only"
             console = Console(self._registry, access, names, reads_only=reads_only)
         app = http.create_app(self.unready, backups, self._introspection, access, console)
-        certificates = (
-            make_certificates(self.config, "optional" if self.config.tls_ca else "no") if exposed else None
-        )
+        # Figures need no certificate, but only at a port that an operator has named.
+        asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
+        certificates = make_certificates(self.config, asked) if exposed else None
         runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
         stack.push_async_callback(http.stop, runner)
+        self.http_address = address
 
     # -------------------------------------------------------------------- stop
 
@@ -389,7 +404,7 @@ class Node:
             configuration=replica.configuration,
             client_address=self.config.advertise,
             peer_address=self.config.peer_address,
-            http_address=self.config.http_listen or "",
+            http_address=self.http_address or "",
             master_names=self._master_names,
             matched=raft.matches(),
             commit_index=raft.commit_index,
@@ -435,6 +450,10 @@ class Node:
     def silent_ms(self) -> Mapping[NodeId, int | None]:
         """Return for how long each other member was not known to be there."""
         return self._introspection.silent_ms()
+
+    def clients(self) -> Sequence[ClientState]:
+        """Return the open client connections, oldest first."""
+        return self._registry.clients()
 
     @property
     def registry(self) -> ClientRegistry:

@@ -8,7 +8,7 @@ import signal
 from typing import Any
 
 from balsadb.errors import UsageError
-from balsadb.server.config import ServeConfig
+from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.observability.aiohttp_import import import_for_serving
 from balsadb.server.observability.event_log import event_log, forward_logging
 from balsadb.server.peers import names
@@ -39,7 +39,7 @@ async def _serve(config: ServeConfig) -> None:
     loop.add_signal_handler(signal.SIGHUP, node.reload)
     try:
         for flag in ("--listen", "--peer-listen", "--http-listen"):
-            if address := getattr(config, flag[2:].replace("-", "_")):
+            if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
                 await names.wait_for_own(flag, address)
         async with node:
             starting = None

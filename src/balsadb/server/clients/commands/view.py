@@ -57,7 +57,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     peer_address: str = ""
     """host:port on which other servers reach this node."""
     http_address: str = ""
-    """host:port of the HTTP port as `--http-listen` says it; empty: there is none."""
+    """host:port at which the HTTP port listens; empty: there is none."""
     master_names: tuple[bytes, ...] = (b"mymaster",)
     """Names of the one master that clients of Redis Sentinel find here."""
     cluster_id: str = ""
