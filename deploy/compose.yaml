@@ -16,6 +16,7 @@ name: balsadb
 
 x-node: &node
   image: balsadb
+  pull_policy: build  # it is made here; no registry has it
   build:
     context: ..
     dockerfile: Dockerfile

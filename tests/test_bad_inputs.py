@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import re
+import tracemalloc
 from pathlib import Path
 
 import pytest
 
-import balsadb
+from balsadb.kv.limits import CHANGE_BYTES_MAX
+from balsadb.kv.rdb.payload import seal, write_length
+from kv.conftest import Fed
 
 TESTS = Path(__file__).parent
 PAGE = TESTS.parent / "docs" / "bad-inputs.md"
 INPUTS = 46
 ELSEWHERE = {21, 22, 26}
 """Rows about passwords and TLS, which have tests of their own."""
+RUN_BYTES = 264
+"""What three bytes of LZF become at most."""
 
 
 def rows() -> dict[int, list[str]]:
@@ -38,7 +43,39 @@ def test_a_test_that_the_page_names_is_there(name):
     assert re.search(rf"^(async )?def {function}\(", text, re.MULTILINE)
 
 
-def test_no_code_of_ours_decompresses_anything():
+def compressed(size: int, claimed: int) -> bytes:
+    """Return a string of a payload that says it has `claimed` bytes, and whose LZF makes about `size`."""
+    packed = b"\x00a" + b"\xe0\xff\x00" * ((size - 1) // RUN_BYTES)
+    return b"\xc3" + write_length(len(packed)) + write_length(claimed) + packed
+
+
+def restore(body: bytes) -> tuple[object, int]:
+    """Return what RESTORE answers to a payload, and the most memory that it took."""
+    command = [b"RESTORE", b"k", b"0", seal(body, 12)]
+    fed = Fed()
+    tracemalloc.start()
+    try:
+        return fed.do(command), tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize("claimed", [1_000, CHANGE_BYTES_MAX + 1, 2**63])
+def test_a_compressed_string_is_not_unpacked_beyond_its_bound(claimed):
     """Bad input 45."""
-    for path in Path(balsadb.__file__).parent.rglob("*.py"):
-        assert not re.search(r"\b(zlib|gzip|bz2|lzma|zstandard|brotli)\b", path.read_text()), path
+    size = 1 + RUN_BYTES * 100
+    assert restore(b"\x00" + compressed(size, size))[0] == "+OK"
+    size = 1 + RUN_BYTES * 30_000
+    reply, memory = restore(b"\x00" + compressed(size, claimed))
+    assert reply == "-ERR Bad data format"
+    assert memory < size // 4
+
+
+def test_the_compressed_strings_of_a_payload_share_one_bound():
+    """Bad input 45: a list whose second element is true to its word, and too much with the first."""
+    second = 1 + RUN_BYTES * (CHANGE_BYTES_MAX // RUN_BYTES - 1)
+    first = 1 + RUN_BYTES * 2
+    assert second <= CHANGE_BYTES_MAX < first + second
+    reply, memory = restore(b"\x01\x02" + compressed(first, first) + compressed(second, second))
+    assert reply == "-ERR Bad data format"
+    assert memory < second // 4

@@ -1,6 +1,7 @@
 # Three servers, each on a machine of its own. Wants Kubernetes 1.28 or later (the label pod-index, the first
-# ordinal). Before it:
+# ordinal). No image is published: write a registry of yours for registry.example.com, here and below. In a clone:
 #
+#   docker build -t registry.example.com/balsadb . && docker push registry.example.com/balsadb
 #   (umask 077; openssl rand -base64 32 > peer-secret; openssl rand -base64 32 > password)
 #   kubectl create secret generic balsadb --from-file=peer-secret --from-file=password
 #
@@ -66,7 +67,7 @@ spec:
                   app.kubernetes.io/name: balsadb
       containers:
         - name: balsadb
-          image: balsadb
+          image: registry.example.com/balsadb  # yours: see the top of this file
           imagePullPolicy: IfNotPresent
           # A shell only until the exec: the server is the first process and gets SIGTERM itself.
           command:

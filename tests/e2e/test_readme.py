@@ -1,140 +1,243 @@
-"""What the README shows, typed as it stands there by a user with nothing installed, in a network of its own.
+"""What the README shows, typed as it stands there by a user with a fresh clone, in networks of its own.
 
-So the ports are those of the README, whatever else runs here. `pip install balsadb` gets the wheel of this
-checkout, and the packages that it needs are those of this test: the network has no part in the time.
+So the ports and addresses are those of the README, whatever else runs here. No registry can be reached from
+there: pip builds and installs the clone, and the packages that this needs are those of this test.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
-import sysconfig
 import time
 import venv
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from e2e.network import Namespace
-from installed import lacks, require
+from e2e.network import Namespace, Network
+from installed import find, lacks, require
 from operations_page import Block, read, steps
 
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "README.md").read_text()
-INSTALL, SERVE, FIRST_GET, *STEPS = steps(TEXT)
+RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)
 PROGRAMS = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
-WORDS_MAX = 700
-FIRST_GET_SECONDS_MAX = 30
-ENDS = signal.SIGINT
-"""As Ctrl-C in a terminal."""
+(DASHBOARD,) = re.findall(r"http://[\d.:]+/", RUN.command)
+WORDS_MAX = 950
+CLONED = ("Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
+"""What it takes of a clone to install and run it."""
+FETCH = """
+import sys, urllib.request
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+for url in sys.argv[1:]:
+    print(opener.open(url).read().decode())
+"""
 
 
-class Newcomer:
-    """A user with a fresh environment, home and directory, who types lines of the README."""
+class Terminals:
+    """Those of a user in one directory of one machine."""
 
-    def __init__(self, home: Path, wheels: Path, place: Namespace) -> None:
-        self.home, self._place = home, place
-        self._servers: list[subprocess.Popen[bytes]] = []
-        venv.create(home / "venv", with_pip=False, symlinks=True)
-        pip = home / "venv/bin/pip"
-        pip.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m pip --python "{home}/venv/bin/python" "$@"\n')
-        pip.chmod(0o755)
-        self._variables = {
-            k: v for k, v in os.environ.items() if not k.startswith(("PYTHON", "BALSADB_"))
-        } | {
-            "PATH": f"{home}/venv/bin{os.pathsep}{os.environ['PATH']}",
-            "PIP_NO_INDEX": "1",
-            "PIP_FIND_LINKS": str(wheels),
-            "PIP_NO_DEPS": "1",
-            "STATE_DIRECTORY": str(home / "state"),
-        }
+    def __init__(self, place: Namespace, directory: Path, variables: dict[str, str]) -> None:
+        self._place, self._directory, self._variables = place, directory, variables
+        self._running: dict[subprocess.Popen[bytes], Path] = {}
 
     def type(self, line: str) -> str:
         """Type a line and return what it prints."""
-        done = subprocess.run(
-            self._inside(line),
-            env=self._variables,
-            capture_output=True,
-            text=True,
-            timeout=100,
-        )
+        done = subprocess.run(self._inside(line), env=self._variables, capture_output=True, text=True)
         assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
         return done.stdout
 
-    def _inside(self, line: str) -> list[str]:
-        # A process that enters the place starts at the root of its file system.
-        return self._place.inside("bash", "-c", f"cd '{self.home}' && {line}")
-
-    def has_the_needed_packages(self) -> None:
-        """Let the environment find what the wheel depends on."""
-        (site,) = (self.home / "venv/lib").glob("python3*/site-packages")
-        # Behind the environment's own packages, and without the .pth files there: so not this checkout.
-        (site / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n")
+    def fetch(self, *urls: str) -> str:
+        """Return pages, which must all be there."""
+        return self.type(shlex.join([sys.executable, "-I", "-S", "-c", FETCH, *urls]))
 
     def start(self, line: str) -> subprocess.Popen[bytes]:
-        """Type a line into a terminal of its own, and leave it running once it has said something."""
-        with open(self.home / f"terminal-{len(self._servers)}", "w+b") as terminal:
-            server = subprocess.Popen(self._inside(f"exec {line}"), env=self._variables, stderr=terminal)
-            self._servers.append(server)
-            while not os.fstat(terminal.fileno()).st_size:
-                assert server.poll() is None
-                time.sleep(0.02)
-        return server
+        """Type a line into a terminal of its own, and leave it running."""
+        path = self._directory / f"terminal-{len(self._running)}"
+        with open(path, "wb") as screen:
+            process = subprocess.Popen(
+                self._inside(f"exec {line}"),
+                env=self._variables,
+                stdin=subprocess.DEVNULL,
+                stdout=screen,
+                stderr=screen,
+                start_new_session=True,
+            )
+        self._running[process] = path
+        return process
 
-    def leave(self) -> None:
-        for server in self._servers:
-            server.send_signal(ENDS)
-        for server in self._servers:
-            server.wait(30)
+    def wait_for(self, process: subprocess.Popen[bytes], text: str) -> str:
+        """Return what a terminal shows, once that has a text. Nothing that was started may end meanwhile."""
+        while text not in (shown := self._running[process].read_text()):
+            for one, path in self._running.items():
+                assert one.poll() is None, path.read_text()
+            time.sleep(0.05)
+        return shown
+
+    def interrupt(self, process: subprocess.Popen[bytes]) -> int:
+        """Press Ctrl-C in a terminal, and return the status of what ran there."""
+        os.killpg(process.pid, signal.SIGINT)
+        return process.wait()
+
+    def close(self) -> None:
+        """End all that still runs."""
+        running = [process for process in self._running if process.poll() is None]
+        for process in running:
+            os.killpg(process.pid, signal.SIGTERM)
+        for process in running:
+            process.wait()
+
+    def _inside(self, line: str) -> list[str]:
+        # A process that enters the place starts at the root of its file system.
+        return self._place.inside("bash", "-c", f"cd {shlex.quote(str(self._directory))} && {line}")
+
+
+def clone(target: Path) -> Path:
+    target.mkdir()
+    for name in CLONED:
+        if (ROOT / name).is_dir():
+            shutil.copytree(ROOT / name, target / name, ignore=shutil.ignore_patterns("__pycache__"))
+        else:
+            shutil.copy(ROOT / name, target)
+    return target
+
+
+def require_make() -> None:
+    if find("make") is None:
+        lacks("make is not installed")
 
 
 @pytest.fixture(scope="module")
-def newcomer(tmp_path_factory) -> Iterator[Newcomer]:
+def variables(tmp_path_factory) -> dict[str, str]:
+    """The environment of a user whose Pythons find all packages of this one, but not BalsaDB."""
     require("ip")
     if os.geteuid() != 0:
         lacks("only root can make a network")
-    wheels = tmp_path_factory.mktemp("wheels")
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(wheels)]
-    subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
-    place = Namespace()
-    newcomer = Newcomer(tmp_path_factory.mktemp("newcomer"), wheels, place)
-    yield newcomer
-    newcomer.leave()
-    place.close()
+    packages = tmp_path_factory.mktemp("packages")
+    for folder in (Path(path) for path in sys.path if path.endswith("-packages")):
+        for path in folder.glob("*"):
+            if not re.match(r"balsadb|pip\b", path.name) and not (packages / path.name).exists():
+                (packages / path.name).symlink_to(path)
+    ours = ("PYTHON", "BALSADB_", "PIP_", "MAKE", "MFLAGS", "VIRTUAL_ENV")
+    return {name: value for name, value in os.environ.items() if not name.startswith(ours)} | {
+        "PYTHON": sys.executable,
+        "PYTHONPATH": str(packages),
+        "PIP_NO_INDEX": "1",
+        "PIP_NO_DEPS": "1",
+        "PIP_NO_BUILD_ISOLATION": "0",  # pip reads these two backwards
+        "PIP_NO_COMPILE": "0",
+        "PIP_DISABLE_PIP_VERSION_CHECK": "1",
+        "STATE_DIRECTORY": str(tmp_path_factory.mktemp("state")),
+    }
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory, variables) -> dict[str, str]:
+    """The same in a virtual environment, into which the user has installed the clone."""
+    home = tmp_path_factory.mktemp("installed")
+    venv.create(home / "venv", with_pip=False, symlinks=True)
+    pip = home / "venv/bin/pip"
+    pip.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m pip --python "{home}/venv/bin/python" "$@"\n')
+    pip.chmod(0o755)
+    active = variables | {"PATH": f"{home}/venv/bin{os.pathsep}{variables['PATH']}"}
+    with contextlib.closing(Namespace()) as place:
+        Terminals(place, clone(home / "clone"), active).type(INSTALL.command)
+    assert (home / "venv/bin/balsadb").exists()
+    return active
+
+
+@pytest.fixture
+def machine(variables) -> Iterator[Callable[[Path, dict[str, str]], Terminals]]:
+    """Open terminals on a machine where nothing runs."""
+    with contextlib.closing(Namespace()) as place, contextlib.ExitStack() as stack:
+        yield lambda *how: stack.enter_context(contextlib.closing(Terminals(place, *how)))
 
 
 def test_the_readme_is_short():
     assert len(TEXT.split()) < WORDS_MAX
 
 
-@pytest.mark.alone
-def test_three_typed_lines_lead_from_nothing_to_the_first_get_and_two_more_to_a_cluster(newcomer):
-    began = time.monotonic()
-    newcomer.type(INSTALL.command)
-    newcomer.has_the_needed_packages()
-    first = newcomer.start(SERVE.command)
-    assert newcomer.type(FIRST_GET.command).splitlines() == FIRST_GET.shown
-    seconds = time.monotonic() - began
-    print(f"from nothing to the first GET: {seconds:.1f} s")
-    assert seconds < FIRST_GET_SECONDS_MAX
+def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(tmp_path, machine, variables):
+    require_make()
+    project = clone(tmp_path / "clone") / "pyproject.toml"
+    # To find this folder by itself the builder wants one more package, which pip can't fetch here.
+    wheel = "[tool.hatch.build.targets.wheel]\n"
+    project.write_text(project.read_text().replace(wheel, f'{wheel}dev-mode-dirs = ["src"]\n'))
+    user = machine(project.parent, variables | {"TMPDIR": str(tmp_path)})
+    demo = user.start(RUN.command)
+    assert DASHBOARD in user.wait_for(demo, " leads\n")
+    assert "<title>BalsaDB" in user.fetch(DASHBOARD)
+    assert user.fetch(*(f"http://127.0.0.1:{port}/readyz" for port in (9001, 9002, 9003))) == "ready\n" * 3
+    user.interrupt(demo)
+    user.wait_for(demo, "stopping")
 
-    for number, step in enumerate(STEPS, 2):
-        assert step.command.startswith("balsadb serve --join ")
-        newcomer.start(step.command)
-        deadline = time.monotonic() + 30
-        while len(re.findall("leader|voter", newcomer.type("balsadb member list"))) < number:
-            assert time.monotonic() < deadline, f"{step.command}: the node does not become a voter"
-            time.sleep(0.2)
+
+def test_make_test_would_set_up_a_fresh_clone_and_run_the_tests(tmp_path):
+    require_make()
+    asked = [*shlex.split(TEST.command, comments=True), "--dry-run"]
+    done = subprocess.run(asked, cwd=clone(tmp_path / "clone"), capture_output=True, text=True, check=True)
+    assert re.search(r"-m venv .*pip install .*pytest", done.stdout, re.DOTALL), done.stdout
+
+
+def test_three_lines_lead_to_the_first_get_and_two_more_to_a_cluster(tmp_path, machine, installed):
+    user = machine(tmp_path, installed)
+    first = user.start(SERVE.command)
+    user.wait_for(first, "event=started")
+    assert user.type(FIRST_GET.command).splitlines() == FIRST_GET.shown
+
+    for joining in [user.start(step.command) for step in (JOIN_TWO, JOIN_THREE)]:
+        user.wait_for(joining, "voters=1,2,3 cluster_id")
 
     for program in PROGRAMS:
-        said = newcomer.type(f"python - <<'END'\n{chr(10).join(program.lines)}\nEND")
+        said = user.type(f"python - <<'END'\n{chr(10).join(program.lines)}\nEND")
         for wanted in re.findall(r"print\(.*  # (.*)", "\n".join(program.lines)):
             assert said.strip() == wanted
 
-    first.send_signal(ENDS)
-    assert first.wait(30) == 0
-    assert newcomer.type("balsadb get greeting") == "hello world\n"
+    assert user.interrupt(first) == 0
+    assert user.type("balsadb get greeting") == "hello world\n"
+
+
+def test_three_machines_serve_a_client_that_logs_in_and_can_be_backed_up_and_watched(tmp_path, installed):
+    require("openssl")
+    with Network(["db1", "db2", "db3", "client"], tmp_path) as network, contextlib.ExitStack() as stack:
+        terminals = {}
+        for number, (name, place) in enumerate(network.machines.items(), 1):
+            (tmp_path / name / "lib").mkdir(parents=True)
+            place.run(f"ip address add 10.0.0.{number}/24 dev eth0")
+            place.run(f"mount --bind {shlex.quote(str(tmp_path / name / 'lib'))} /var/lib")
+            terminals[name] = Terminals(place, tmp_path / name, installed)
+            stack.callback(terminals[name].close)
+        client = terminals.pop("client")
+        client.type(SECRETS.command)
+
+        nodes = []
+        for number, (name, server) in enumerate(terminals.items(), 1):
+            client.type(f"cp -p peer-secret password ../{name}")
+            line = NODE.command.replace(
+                "--id 1 --listen 10.0.0.1:", f"--id {number} --listen 10.0.0.{number}:"
+            )
+            nodes.append((server, server.start(line)))
+        for server, node in nodes:
+            server.wait_for(node, "voters=1,2,3 cluster_id")
+
+        def as_shown(command: str) -> list[str]:
+            return client.type(f"{EXPORT.command}; {command}").splitlines()
+
+        put, backup, of_redis = CLIENTS
+        assert as_shown(put.command) == put.shown
+        as_shown(backup.command)
+        as_shown(backup.command.replace("backup", "backup --verify"))
+        assert "<title>BalsaDB" in client.fetch("http://10.0.0.1:9001/")
+        assert "balsadb_" in client.fetch(*(f"http://10.0.0.{number}:9001/metrics" for number in (1, 2, 3)))
+        assert len([line for line in as_shown("balsadb status") if "10.0.0." in line]) == len(nodes)
+        with pytest.raises(AssertionError, match="NOAUTH"):
+            client.type("balsadb backup other.balsa --from 10.0.0.1:9001")
+        require("redis-cli")
+        assert as_shown(of_redis.command) == of_redis.shown

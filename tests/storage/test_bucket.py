@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from types import SimpleNamespace
 
@@ -137,5 +138,7 @@ def test_failures_are_sentences_that_name_the_cause(state, monkeypatch):
     with pytest.raises(StorageError, match=r"^s3://backups: Unable to locate credentials"):
         check("s3://backups", CLUSTER, 1)
     monkeypatch.setitem(sys.modules, "boto3", None)
-    with pytest.raises(UsageError, match=r"needs boto3: pip install 'balsadb\[s3\]'"):
+    with pytest.raises(
+        UsageError, match=f"needs boto3: '?{re.escape(sys.executable)}'? -m pip install boto3$"
+    ):
         check("s3://backups", CLUSTER, 1)

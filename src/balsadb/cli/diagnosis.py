@@ -377,7 +377,8 @@ def _slow_code(cluster: Cluster) -> Iterator[Finding]:
         yield Finding(
             Severity.NOTE,
             f"{_nodes(pure)} serve{'s' * (len(pure) == 1)} without compiled code, and slower",
-            "Install the wheel for this system and Python: see Starting a cluster in docs/operations.md.",
+            "In a clone, with the server's environment active: BALSADB_NATIVE=1 pip install . "
+            "(needs gcc); then restart it.",
         )
 
 

@@ -8,10 +8,15 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
+
 try:
     import redis as _  # noqa: F401
 except ModuleNotFoundError as error:
-    raise ModuleNotFoundError("balsadb.redis needs redis-py: pip install redis") from error
+    raise ModuleNotFoundError(
+        f"balsadb.redis needs redis-py: {shlex.quote(sys.executable)} -m pip install redis"
+    ) from error
 
 from balsadb.redis.client import PubSub, Redis
 from balsadb.redis.connection import BlockingConnectionPool, Connection, ConnectionPool, SSLConnection

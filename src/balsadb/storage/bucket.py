@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import io
 import re
+import shlex
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, BinaryIO, Final, Self, cast
@@ -166,7 +168,7 @@ def _connect(url: str) -> Any:
         from botocore.config import Config
         from botocore.exceptions import BotoCoreError
     except ImportError:
-        raise UsageError(f"{url} needs boto3: pip install 'balsadb[s3]'") from None
+        raise UsageError(f"{url} needs boto3: {shlex.quote(sys.executable)} -m pip install boto3") from None
     # Everything is read again and has checksums of its own; not every server knows those of Amazon.
     config = Config(
         connect_timeout=CONNECT_SECONDS_MAX,
