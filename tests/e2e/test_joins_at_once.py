@@ -22,7 +22,7 @@ THROUGH = (7001, 7001, 7001, 7002, 7003)
 def test_a_first_node_and_five_that_join_are_started_together_and_all_vote(tmp_path):
     require("ip")
     if os.geteuid() != 0:
-        lacks("only root can make a network")
+        lacks("root")
     password = tmp_path / "password"
     password.write_text("a word that all of them know\n")
     password.chmod(0o600)

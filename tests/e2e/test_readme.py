@@ -22,7 +22,7 @@ from pathlib import Path
 import pytest
 
 from e2e.network import Namespace, Network
-from installed import find, lacks, require
+from installed import lacks, require
 from operations_page import Block, read, steps
 
 ROOT = Path(__file__).parents[2]
@@ -109,17 +109,12 @@ def clone(target: Path) -> Path:
     return target
 
 
-def require_make() -> None:
-    if find("make") is None:
-        lacks("make is not installed")
-
-
 @pytest.fixture(scope="module")
 def variables(tmp_path_factory) -> dict[str, str]:
     """The environment of a user whose Pythons find all packages of this one, but not BalsaDB."""
     require("ip")
     if os.geteuid() != 0:
-        lacks("only root can make a network")
+        lacks("root")
     packages = tmp_path_factory.mktemp("packages")
     for folder in (Path(path) for path in sys.path if path.endswith("-packages")):
         for path in folder.glob("*"):
@@ -165,7 +160,7 @@ def test_the_readme_is_short():
 
 
 def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(tmp_path, machine, variables):
-    require_make()
+    require("make")
     project = clone(tmp_path / "clone") / "pyproject.toml"
     # To find this folder by itself the builder wants one more package, which pip can't fetch here.
     wheel = "[tool.hatch.build.targets.wheel]\n"
@@ -180,7 +175,7 @@ def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(
 
 
 def test_make_test_would_set_up_a_fresh_clone_and_run_the_tests(tmp_path):
-    require_make()
+    require("make")
     asked = [*shlex.split(TEST.command, comments=True), "--dry-run"]
     done = subprocess.run(asked, cwd=clone(tmp_path / "clone"), capture_output=True, text=True, check=True)
     assert re.search(r"-m venv .*pip install .*pytest", done.stdout, re.DOTALL), done.stdout

@@ -378,7 +378,7 @@ def _slow_code(cluster: Cluster) -> Iterator[Finding]:
             Severity.NOTE,
             f"{_nodes(pure)} serve{'s' * (len(pure) == 1)} without compiled code, and slower",
             "In a clone, with the server's environment active: BALSADB_NATIVE=1 pip install . "
-            "(needs gcc); then restart it.",
+            "(needs gcc); then restart the node.",
         )
 
 
