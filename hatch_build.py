@@ -6,8 +6,8 @@ mypyc turns modules with types into C; the same sources run without it, only slo
 needs no compiler, and a checkout is never compiled: there the sources that one edits are what runs.
 docs/architecture/native.md says what these modules must keep to.
 
-It is compiled twice. In between a cluster of it serves for some seconds, and says which ways through the code
-are taken: those stand together then, and a processor that has three nodes to run finds them at hand.
+BALSADB_NATIVE=pgo is for release wheels: an instrumented build serves a load on loopback, and a second build
+is optimized with that profile. It takes about three times as long.
 """
 
 from __future__ import annotations
@@ -17,7 +17,11 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import chdir, suppress
+from copy import deepcopy
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +42,6 @@ HOT = (
     "kv/lua/run.py",
     "kv/lua/script.py",
     "kv/lua/shortcuts.py",
-    "kv/rdb/*.py",
     "replica/*.py",
     "replica/batching/*.py",
     "resp/*.py",
@@ -91,20 +94,20 @@ HOT = (
     "server/clients/tracking.py",
     "server/clients/uses.py",
     "server/observability/latency.py",
-    "sim/checkers/*.py",
-    "sim/log_disk.py",
-    "sim/loop.py",
-    "sim/network.py",
-    "sim/scheduler.py",
-    "sim/server.py",
-    "sim/watched.py",
-    "sim/world.py",
+    "sim/watched.py",  # gains nothing, but subclasses a compiled class
 )
-"""What every command, every log entry or every simulated event passes through, below src/balsadb."""
-LEFT_OUT = ("__init__.py", "floats.py")
-"""The compiler breaks down over the constants of `floats.py`, which is rarely used."""
+"""What every command or log entry passes through, below src/balsadb."""
+COLD = {
+    "raft": "handover invariants membership",
+    "kv": "copying describe event_classes events features geohash hyperloglog libraries limits memory "
+    "merging refusals slots sphere",
+    "kv/commands": "acl bitmaps changes cluster connection copies copying databases define drawing dumps "
+    "floats functions geo local memory raft sentinel server set_algebra sketches sorting stream_info "
+    "subcommands subsequences transactions",
+}
+"""Modules of those folders that a profile of the usual commands does not show. mypyc fails on `floats`."""
 BY_HAND = ("server/runtime/sync_loop.c",) if sys.platform == "linux" else ()
-"""Modules that are written in C: the compiler's own code never lets go of Python's lock."""
+"""Modules that are written in C: mypyc's code never releases the GIL."""
 
 TRIAL = """
 import asyncio, hashlib, subprocess, sys
@@ -147,17 +150,15 @@ with LocalCluster() as cluster:
     asyncio.run(put(cluster.servers))
     asyncio.run(use_types(cluster.servers))
     cluster.stop()
-run("sim --seed 1 --runs 4")
 """
-"""What the package does between the two times, so that the compiler sees what it is for. Code that does not
-run here is made small instead of fast."""
+"""The load that is profiled. Code that does not run here is optimized for size."""
 TRIAL_SECONDS_MAX = 120
 ROUNDED = ["-ffp-contract=off"]
 """A product and a sum in one instruction round once, and replicas on other processors twice (rule S4)."""
 DIRECT = ["-fvisibility=hidden"]
 """Compiled functions call each other directly, and not through the dynamic linker's tables."""
-WATCHED = ["-fprofile-generate", "-fprofile-update=atomic"]
-INSTRUCTED = ["-fprofile-use", "-fprofile-correction", "-Wno-missing-profile", "-Wno-coverage-mismatch"]
+INSTRUMENTED = ["-fprofile-generate", "-fprofile-update=atomic"]
+PROFILE_GUIDED = ["-fprofile-use", "-fprofile-correction", "-Wno-missing-profile", "-Wno-coverage-mismatch"]
 
 FAILED = """
 BalsaDB was not compiled: {reason}
@@ -171,13 +172,15 @@ class NativeBuildHook(BuildHookInterface[Any]):
     PLUGIN_NAME = "custom"
 
     def _wanted(self, version: str = "standard") -> bool:
-        return (
-            self.target_name == "wheel" and version == "standard" and os.environ.get("BALSADB_NATIVE") == "1"
-        )
+        mode = os.environ.get("BALSADB_NATIVE", "")
+        if mode not in ("", "0", "1", "pgo"):
+            self.app.abort(f"BALSADB_NATIVE is {mode!r}: set it to 1 to compile, or to 0")
+        return self.target_name == "wheel" and version == "standard" and mode in ("1", "pgo")
 
     def dependencies(self) -> list[str]:
         """Return what has to be there to compile, and to run what was compiled."""
-        return ["mypy>=1.20", "setuptools>=65", *self.metadata.core.dependencies] if self._wanted() else []
+        core = self.metadata.core
+        return [*core.optional_dependencies["compiler"], *core.dependencies] if self._wanted() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Compile, and name the results to the builder. Any failure of the compiler ends the build."""
@@ -185,7 +188,9 @@ class NativeBuildHook(BuildHookInterface[Any]):
             return
         self._home = Path(tempfile.mkdtemp(prefix="balsadb-native-"))
         try:
-            libraries = compile_modules(Path(self.root) / "src", self._home)
+            libraries = compile_modules(
+                Path(self.root) / "src", self._home, os.environ["BALSADB_NATIVE"] == "pgo"
+            )
         except (Exception, SystemExit) as error:  # mypyc has printed why, and leaves by SystemExit
             shutil.rmtree(self._home, ignore_errors=True)
             reason = "see above" if isinstance(error, SystemExit) else f"{type(error).__name__}: {error}"
@@ -210,54 +215,86 @@ def hot_modules(source: Path) -> list[str]:
     return [
         str(path.relative_to(source))
         for path in paths
-        if path.name not in LEFT_OUT and "(msgspec.Struct" not in path.read_text()
+        if path.name != "__init__.py"
+        and path.stem not in COLD.get(path.parent.relative_to(source / "balsadb").as_posix(), "").split()
+        and "(msgspec.Struct" not in path.read_text()
     ]
 
 
-def compile_modules(source: Path, home: Path) -> list[Path]:
+def say(text: str) -> None:
+    """Report progress. pip shows a build's output only with -v, so it also goes to the terminal."""
+    print(f"balsadb: {text}", file=sys.stderr, flush=True)
+    if not sys.stderr.isatty():
+        with suppress(OSError), open("/dev/tty", "w") as terminal:
+            print(f"\r\x1b[K  balsadb: {text}", file=terminal)
+
+
+def compile_modules(source: Path, home: Path, profile_guided: bool) -> list[Path]:
     """Compile the hot modules in `home`; return the libraries, which lie in `home/out` as in the package."""
     # Here and not above: only a native build has them.
     from mypyc.build import mypycify
-    from setuptools import Distribution, Extension
-    from setuptools.command.build_ext import build_ext
+    from setuptools import Extension
     from setuptools.errors import CompileError, LinkError
 
     shutil.copytree(source, home / "src", ignore=shutil.ignore_patterns("__pycache__", "*.so"))
-    before = Path.cwd()
-    os.chdir(home / "src")
-    try:
+    with chdir(home / "src"):
+        modules = hot_modules(Path())
+        say(f"translating {len(modules)} modules to C; the whole build takes some minutes")
         options = ["--config-file=", "--ignore-missing-imports", "--follow-imports=silent"]
+        level = "2" if profile_guided else "1"  # -O2 takes nearly twice as long
         extensions = mypycify(
-            [*options, *hot_modules(Path())],
-            opt_level="2",
+            [*options, *modules],
+            opt_level=level,
             debug_level="0",
             multi_file=True,
             target_dir=str(home / "c"),
         )
         for path in [path for pattern in BY_HAND for path in Path().glob(f"balsadb/{pattern}")]:
             extensions.append(Extension(".".join(path.with_suffix("").parts), [str(path)]))
-        _mend_slices(home / "c/bytes_ops.c")
-        builder = _ParallelBuild.of(build_ext)
-
-        def build(flags: list[str]) -> None:
-            for extension in extensions:
-                extension.extra_compile_args = [*plain[extension.name], *ROUNDED, *DIRECT, *flags]
-                extension.extra_link_args = flags
-            command = builder(Distribution({"name": "balsadb", "ext_modules": extensions}))
-            command.build_lib, command.build_temp, command.force = str(home / "out"), str(home / "o"), True
-            command.ensure_finalized()
-            command.run()
-
-        plain = {extension.name: extension.extra_compile_args for extension in extensions}
-        try:
-            build(WATCHED)
-            learned = _try_out(home)
-        except (CompileError, LinkError):
-            learned = False  # this compiler can't watch; or it can't compile, and says so once more
-        build(INSTRUCTED if learned else [])
-    finally:
-        os.chdir(before)
+        flags: list[str] = []
+        if profile_guided:
+            with suppress(CompileError, LinkError):  # if it can't compile at all, it says so once more
+                _build(extensions, INSTRUMENTED, home)
+                say("profiling a cluster on loopback")
+                flags = PROFILE_GUIDED if _try_out(home) else []
+        _build(extensions, flags, home)
     return [path for path in (home / "out").rglob("*") if path.is_file()]
+
+
+def _build(extensions: list[Any], flags: list[str], home: Path) -> None:
+    """Compile and link on all CPUs. setuptools would compile the files of one extension one by one."""
+    from setuptools import Distribution
+    from setuptools.command.build_ext import build_ext
+
+    total = sum(os.path.getsize(name) for extension in extensions for name in extension.sources)
+    say(f"compiling {total / 1e6:.0f} MB of C")
+
+    def compile_all(one_by_one: Callable[..., list[str]], sources: list[str], **options: Any) -> list[str]:
+        objects: list[str] = []
+        done = 0
+        with ThreadPoolExecutor(os.cpu_count()) as threads:
+            compiled = threads.map(lambda name: one_by_one([name], **options), sources)
+            for name, made in zip(sources, compiled, strict=True):
+                objects += made
+                before, done = done, done + os.path.getsize(name)
+                if 10 * done // total > 10 * before // total:
+                    say(f"compiled {100 * done // total} %")
+        return objects
+
+    class Build(build_ext):  # type: ignore[misc]
+        def build_extensions(self) -> None:
+            self.compiler.compile = partial(compile_all, self.compiler.compile)
+            super().build_extensions()
+
+    flagged = deepcopy(extensions)
+    for extension in flagged:
+        extension.extra_compile_args = [*extension.extra_compile_args, *ROUNDED, *DIRECT, *flags]
+        extension.extra_link_args = flags
+    command = Build(Distribution({"name": "balsadb", "ext_modules": flagged}))
+    command.build_lib, command.build_temp = str(home / "out"), str(home / "o")
+    command.force = command.parallel = True
+    command.ensure_finalized()
+    command.run()
 
 
 def _try_out(home: Path) -> bool:
@@ -275,36 +312,6 @@ def _try_out(home: Path) -> bool:
             timeout=TRIAL_SECONDS_MAX,
         )
     except (OSError, subprocess.SubprocessError) as error:
-        print(f"The compiled package could not be tried out, so it will be a little slower: {error}")
+        say(f"profiling failed, so the build goes on without a profile: {error}")
         return False
     return any((home / "o").rglob("*.gcda"))
-
-
-def _mend_slices(runtime: Path) -> None:
-    """Let `b"abc"[2:1]` be empty, as in Python. The runtime of mypyc raises SystemError there."""
-    wrong, right = "endn = Clamp(endn, 0, len);", "endn = Clamp(endn, startn, len);"
-    text = runtime.read_text()
-    if text.count(wrong) != 1:
-        raise RuntimeError("this mypyc slices bytes in a way that is not known here; mypy 2.4.1 will do")
-    runtime.write_text(text.replace(wrong, right))
-
-
-class _ParallelBuild:
-    """setuptools compiles the files of one extension one by one, and here nearly all are of one."""
-
-    @staticmethod
-    def of(build_ext: Any) -> Any:
-        class Build(build_ext):  # type: ignore[misc]
-            def build_extension(self, extension: Any) -> None:
-                compiler = self.compiler
-                one_by_one = type(compiler).compile
-
-                def compile_all(sources: list[str], **options: Any) -> list[str]:
-                    with ThreadPoolExecutor(os.cpu_count()) as threads:
-                        found = threads.map(lambda name: one_by_one(compiler, [name], **options), sources)
-                        return [name for names in found for name in names]
-
-                compiler.compile = compile_all
-                super().build_extension(extension)
-
-        return Build

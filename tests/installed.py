@@ -1,25 +1,28 @@
-"""Programs beside Python that tests use.
+"""Programs, packages and permissions that some tests need beside Python.
 
-Where one is not installed its tests are skipped, and `python tests/installed.py` says in one line what that
-leaves out. With BALSADB_TEST_EVERYTHING=1, as in CI, they fail instead; CI installs what `--packages` prints.
+A test that lacks one is skipped, and the run's last lines say what was left out. With
+BALSADB_TEST_EVERYTHING=1 it fails instead. `python tests/installed.py` prints the missing Debian packages.
 """
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import shutil
-import sys
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NoReturn
 
 PACKAGES: Final[Mapping[str, str]] = {
+    "actionlint": "",  # checks the release workflow; Debian does not have it
+    "bash": "bash",  # runs the commands of the documentation
     "chromium": "chromium",  # opens the dashboard
     "curl": "curl",  # asks /readyz, as operators do
-    "gcc": "gcc libc6-dev",  # compiles the package
-    "git": "git",  # gives a checkout to pip
+    "gcc": "gcc libc6-dev",  # compiles the package and the load generator
+    "git": "git",  # gives a checkout to pip, and the code of earlier releases
     "ip": "iproute2",  # makes networks of several machines
+    "make": "make",
     "node": "nodejs",  # runs Redis clients in JavaScript
     "npm": "npm",  # installs them
     "openssl": "openssl",  # makes certificates
@@ -28,11 +31,17 @@ PACKAGES: Final[Mapping[str, str]] = {
     "redis-benchmark": "redis-tools",
     "redis-cli": "redis-tools",
     "redis-server": "redis-server",
+    "sh": "dash",
     "systemd-analyze": "systemd",  # judges the unit file
 }
 """The package of Debian that has each program."""
-ALSO: Final[Mapping[str, tuple[str, ...]]] = {"chromium": ("chromium-browser", "google-chrome")}
+ALSO: Final[Mapping[str, tuple[str, ...]]] = {
+    "chromium": ("chromium-browser", "google-chrome"),
+    "gcc": ("cc",),
+}
 """Other names of a program."""
+LACKS: Final = "needs "
+"""Begins the reason of a test that is skipped for lack of something."""
 
 
 def find(name: str) -> str | None:
@@ -41,17 +50,32 @@ def find(name: str) -> str | None:
 
 
 def require(name: str) -> str:
-    """Return where a program is. Without it the test that asks is skipped, or in CI fails."""
-    return find(name) or lacks(f"{name} is not installed (Debian: apt install {PACKAGES[name]})")
+    """Return where a program is; without it the test is skipped."""
+    found = find(name)
+    if found is None and not PACKAGES[name]:
+        _skip(name)  # nothing installs it
+    return found or lacks(f"{name} (apt install {PACKAGES[name]})")
 
 
-def lacks(reason: str) -> NoReturn:
-    """Skip the test that runs, because this machine lacks something; in CI it fails."""
+def require_package(name: str) -> None:
+    """Skip the test unless a Python package of the extra `dev` is installed."""
+    if importlib.util.find_spec(name) is None:
+        lacks(f"the Python package {name} (make setup-all)")
+
+
+def lacks(what: str) -> NoReturn:
+    """Skip the running test, because this machine lacks something."""
     import pytest  # CI asks this file for packages before there is an environment
 
     if os.environ.get("BALSADB_TEST_EVERYTHING"):
-        pytest.fail(f"{reason}, and nothing may be left out")
-    pytest.skip(reason)
+        pytest.fail(f"{LACKS}{what}, and nothing may be left out")
+    _skip(what)
+
+
+def _skip(what: str) -> NoReturn:
+    import pytest
+
+    pytest.skip(LACKS + what)
 
 
 def unpack(archive: Path, target: Path) -> None:
@@ -61,19 +85,5 @@ def unpack(archive: Path, target: Path) -> None:
         file.extractall(target)
 
 
-def main() -> None:
-    """Print what tests were left out, in one line, or with `--packages` what has to be installed for them."""
-    missing = [name for name in PACKAGES if find(name) is None]
-    packages = " ".join(sorted({PACKAGES[name] for name in missing}))
-    if sys.argv[1:] == ["--packages"]:
-        print(packages)
-        return
-    left_out = [f"tests that use {', '.join(missing)} (apt install {packages})"] if missing else []
-    if os.geteuid() != 0:
-        left_out.append("tests with several machines' networks (only root can make them)")
-    if left_out:
-        print(f"Left out: {'; '.join(left_out)}.")
-
-
 if __name__ == "__main__":
-    main()
+    print(*sorted({package for name, package in PACKAGES.items() if package and find(name) is None}))

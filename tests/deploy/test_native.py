@@ -5,16 +5,19 @@ from __future__ import annotations
 import ast
 import importlib.util
 import os
+import re
 import shutil
 import subprocess
 import sys
 from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
+from typing import Protocol
 
 import pytest
 
 import balsadb
 from balsadb.version import is_compiled
+from installed import require_package
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src"
@@ -37,6 +40,26 @@ HOT = hatch_build.hot_modules(SOURCE)
 def test_every_pattern_of_hot_modules_names_some():
     for pattern in hatch_build.HOT:
         assert any(Path(name).match(f"balsadb/{pattern}") for name in HOT), pattern
+    for folder, names in hatch_build.COLD.items():
+        for name in names.split():
+            assert (SOURCE / f"balsadb/{folder}/{name}.py").exists()
+
+
+def test_no_interpreted_class_derives_from_a_compiled_one():
+    """It could not be instantiated. Exceptions and protocols stay ordinary classes when they are compiled."""
+    compiled = {name.removesuffix(".py").replace("/", ".") for name in HOT}
+    wrong = []
+    for path in SOURCE.rglob("*.py"):
+        name = path.relative_to(SOURCE).with_suffix("").as_posix().replace("/", ".")
+        if name in compiled or not re.search(r"^class \w+\(", path.read_text(), re.MULTILINE):
+            continue
+        if name in ("balsadb.redis.kombu", "balsadb.redis.celery"):
+            continue  # their bases are those of packages that may not be installed
+        for kind in vars(importlib.import_module(name.removesuffix(".__init__"))).values():
+            if isinstance(kind, type) and kind.__module__ == name and not issubclass(kind, BaseException):
+                bases = [base for base in kind.__bases__ if Protocol not in base.__bases__]
+                wrong += [(kind, base) for base in bases if base.__module__ in compiled]
+    assert wrong == []
 
 
 def test_a_checkout_runs_its_sources_and_an_installed_native_package_has_every_hot_module_compiled():
@@ -95,6 +118,7 @@ def test_what_was_set_to_none_is_not_read_in_the_same_function(name):
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(not is_compiled(), reason="the sources are what is installed")
 @pytest.mark.parametrize("seed", [1, 2, 5, 7])  # clusters in which much happens
 def test_the_installed_package_does_the_same_as_the_sources_event_by_event(seed):
     """Nodes of one cluster may be compiled or not, and must come to the same state."""
@@ -102,14 +126,14 @@ def test_the_installed_package_does_the_same_as_the_sources_event_by_event(seed)
     def run(**variables: str) -> bytes:
         line = [sys.executable, "-m", "balsadb", "sim", "--seed", str(seed), "--trace"]
         environment = {k: v for k, v in os.environ.items() if k != "PYTHONPATH"} | variables
-        return subprocess.run(line, env=environment, capture_output=True, check=True, timeout=60).stdout
+        return subprocess.run(line, env=environment, capture_output=True, check=True, timeout=110).stdout
 
     trace = run()
     assert trace.count(b"\n") > 1000
     assert run(PYTHONPATH=str(SOURCE)) == trace
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("source", "compiler", "reason"),
     [
@@ -119,6 +143,7 @@ def test_the_installed_package_does_the_same_as_the_sources_event_by_event(seed)
     ids=["mypyc refuses the source", "no C compiler"],
 )
 def test_a_build_that_fails_says_what_to_do_and_shows_no_traceback(tmp_path, source, compiler, reason):
+    require_package("mypyc")
     for name in ("pyproject.toml", "README.md", "hatch_build.py"):
         shutil.copy(ROOT / name, tmp_path)
     package = tmp_path / "src/balsadb"
@@ -137,6 +162,7 @@ def test_a_build_that_fails_says_what_to_do_and_shows_no_traceback(tmp_path, sou
     )
     said = done.stdout + done.stderr
     assert done.returncode == 1
+    assert "translating 1 modules to C" in said
     assert reason in said
     assert "BalsaDB was not compiled" in said
     assert "apt install gcc python3-dev" in said
