@@ -1,61 +1,92 @@
-# Every target sets up its own environment: a machine needs Python >= 3.11 with pip, and make.
+# Every target sets up its own environment. `run`, `quick`, `test` and `check` call no program but Python.
 
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
-TOOLS := $(VENV)/.tools
+CHECK := $(VENV)/.with-check
+TEST := $(VENV)/.with-test
+TOOLS := $(VENV)/.with-dev
 PROGRAMS := .venv-programs
 NATIVE := .venv-native
 NATIVE_READY := $(NATIVE)/.ready
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-# Tests start hundreds of servers, and each would translate all of its modules anew. And streams that are written
-# through hide what users see.
+# Tests start hundreds of servers, and each would compile all of its modules again. Unbuffered output would hide
+# what users see.
 unexport PYTHONDONTWRITEBYTECODE PYTHONUNBUFFERED
 
-QUICK := $(addprefix tests/,cli client kv raft replica resp wire deploy/test_native.py mutants/test_places.py test_*.py)
+# Tests with real clusters wait for much of their time, so there is one worker more than CPUs.
+WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(os.cpu_count() + 1, 8))')
+PYTEST := -m pytest -q -rfE
+USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
+# The tests of the compiled package. The other folders put test doubles in the place of compiled classes.
+COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp kv/lua kv/test_*against_redis.py \
+	kv/test_determinism.py kv/test_functions.py server/test_native_disk.py server/test_operators.py \
+	deploy/test_native.py)
 
-.PHONY: setup run quick quick-tests test check docs site sim mutants programs fuzz dist native test-native bench clean
+files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
-# What it takes to use BalsaDB. The tools of its developers come with the first target that needs them.
+.PHONY: setup setup-all run quick test test-left-out test-all test-pythons check docs site sim mutants programs \
+	fuzz dist native test-native bench clean
+
+# What it takes to use BalsaDB. Tools come with the first target that needs them.
 setup: $(READY)
 
-$(READY): pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "BalsaDB needs Python 3.11 or newer; set PYTHON=python3.x")'
-	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e .
-	@touch $@
+setup-all: $(TOOLS)
 
-$(TOOLS): $(READY)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev]'
-	@touch $@
+$(BIN)/pip:
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15) and "BalsaDB needs Python 3.11 to 3.14; set PYTHON=python3.x")'
+	$(PYTHON) -m venv $(VENV)
+
+$(READY): pyproject.toml | $(BIN)/pip
+	$(PIP) -e .
+	@echo > $@
+
+$(TOOLS): pyproject.toml | $(BIN)/pip
+	$(PIP) -e '.[compiler,check,test,dev]'
+	@echo > $@ && echo > $(CHECK) && echo > $(TEST) && echo > $(READY)
+
+$(VENV)/.with-%: pyproject.toml | $(BIN)/pip
+	$(PIP) -e '.[$*]'
+	@echo > $@ && echo > $(READY)
 
 # A three-node cluster on this machine; Ctrl-C ends it.
 run: $(READY)
 	$(BIN)/balsadb demo
 
-# Within a minute, before every commit: style, types, and the tests that need no processes.
-quick: check quick-tests
+# Before every commit: lint, types and every fast test. ONLY=kv runs the fast tests of one folder, and nothing else.
+quick: $(if $(ONLY),,check) $(TEST)
+	$(BIN)/python $(PYTEST) -n logical --hypothesis-profile=quick -m 'not slow and not long and not alone' tests/$(ONLY)
 
-quick-tests: $(TOOLS)
-	$(BIN)/python -m pytest -q -n logical --hypothesis-profile=quick -m 'not slow and not alone' $(QUICK)
+# Also real clusters, the files of earlier releases and some seeds. Its last lines say what this machine lacks.
+test: $(TEST)
+	$(BIN)/python $(PYTEST) $(USUAL)
 
-# All tests but those of the simulator's seeds and bugs on purpose, which `make sim` runs; with real processes too.
-# Some use programs beside Python: the last line says which are not installed. Files run beside each other, and
-# after them, one by one, the tests that measure. `.venv/bin/pytest tests/...` repeats one by itself.
-test: $(TOOLS)
-	$(BIN)/python -m pytest -q -rfE -n auto -m 'not alone' --ignore=tests/mutants
-	$(BIN)/python -m pytest -q -rfE -m alone --ignore=tests/mutants
-	@$(BIN)/python tests/installed.py
+# Those that the last `make test` left out, once their programs are installed.
+test-left-out: $(TOOLS)
+	$(BIN)/python $(PYTEST) $(USUAL) --left-out
 
-check: $(TOOLS)
+# Everything, plain and compiled; takes hours. Tests that measure time run one by one.
+test-all: check $(TOOLS) $(NATIVE_READY)
+	$(BIN)/python $(PYTEST) -n $(WORKERS) -m 'not alone' --ignore=tests/mutants
+	$(BIN)/python $(PYTEST) -m alone --ignore=tests/mutants
+	$(NATIVE)/bin/python $(PYTEST) -n $(WORKERS) -m 'not alone' $(COMPILED)
+	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
+	$(MAKE) sim mutants programs test-pythons
+
+# `make test` on the newest Python of this machine, and on the oldest with the lowest versions of all libraries.
+test-pythons: $(TOOLS)
+	.ci/other-pythons $(BIN)/uv
+
+check: $(CHECK)
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
 # The tables of commands in the documentation, made from the program.
-docs: $(TOOLS)
+docs: $(TEST)
 	$(BIN)/python tests/command_tables.py
 
 # Random simulated clusters. SEED=n repeats those of a run.
@@ -63,8 +94,8 @@ sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED))
 
 # Every bug that we know how to make is planted, and must be found.
-mutants: $(TOOLS)
-	$(BIN)/python -m pytest -q tests/mutants
+mutants: $(TEST)
+	$(BIN)/python $(PYTEST) tests/mutants
 
 # Programs that teams run on Redis, on a cluster and beside it on a Redis, in their newest versions. NAMES="rq celery"
 # chooses, and PACKAGES="celery==5.3.* redis==4.6.*" has other versions.
@@ -74,25 +105,25 @@ programs: $(TOOLS)
 	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
 
 # Hostile input for every decoder, SECONDS each (20), or INPUTS each. TARGET="resp_requests peer_frames" chooses.
-fuzz: $(TOOLS)
+fuzz: $(TEST)
 	PYTHONPATH=tests $(BIN)/python -m fuzz $(TARGET) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS))
 
 # The documentation as a site in site/built/, with search; `zensical serve` in site/ shows it while one writes.
 site: $(TOOLS)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[site]'
+	$(PIP) -e '.[site]'
 	$(BIN)/python site/pages.py
 	cd site && $(abspath $(BIN))/zensical build --clean
 
-# In dist/: an sdist, a wheel that runs everywhere, compiled ones, and one of the client alone. Compiling takes minutes
+# In dist/: an sdist, a wheel that runs everywhere, compiled ones, and those of the client alone. Compiling takes minutes
 # for each Python and processor that pyproject.toml names; without Docker it is done for this machine and Python alone.
 dist: $(TOOLS)
 	BALSADB_NATIVE= $(BIN)/python -m hatchling build
-	cd client && $(abspath $(BIN))/python -m hatchling build -t wheel -d ../dist
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[wheels]'
+	cd client && $(abspath $(BIN))/python -m hatchling build -d ../dist
+	$(PIP) -e '.[wheels]'
 	if docker info > /dev/null 2>&1; then \
 		$(BIN)/cibuildwheel --platform linux --output-dir dist; \
 	else \
-		BALSADB_NATIVE=1 $(BIN)/python -m hatchling build -t wheel -d dist/local && \
+		BALSADB_NATIVE=pgo $(BIN)/python -m hatchling build -t wheel -d dist/local && \
 		PATH="$(abspath $(BIN)):$$PATH" $(BIN)/auditwheel repair --wheel-dir dist dist/local/*.whl && \
 		rm -r dist/local; \
 	fi
@@ -101,7 +132,7 @@ dist: $(TOOLS)
 # minutes. What else it needs it finds in the first environment.
 native: $(NATIVE_READY)
 
-$(NATIVE_READY): $(TOOLS) hatch_build.py $(shell find src -type f ! -name '*.pyc')
+$(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call files,src))
 	@rm -rf $(NATIVE)
 	BALSADB_NATIVE=1 $(BIN)/python -m hatchling build -t wheel -d $(NATIVE)/wheel
 	$(BIN)/python -m venv --without-pip $(NATIVE)
@@ -111,18 +142,10 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(shell find src -type f ! -name '*.pyc
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# The compiled package: tests that put nothing of their own in the place of a compiled class, and the simulator.
+# The compiled package: what `make test` runs of its tests, and the simulator.
 test-native: $(NATIVE_READY)
-	$(NATIVE)/bin/python -m pytest -q -n auto -m 'not slow' tests/raft tests/wire tests/resp tests/client \
-		tests/kv/lua tests/kv/test_functions.py tests/server/test_native_disk.py
-	$(NATIVE)/bin/python -m pytest -q -n auto -m 'not alone' tests/raft/test_safety.py \
-		tests/kv/test_determinism.py tests/deploy/test_native.py \
-		tests/e2e/test_real_clients.py tests/e2e/test_failures.py tests/e2e/test_restarts.py \
-		tests/e2e/test_hostile_input.py tests/e2e/test_backup.py tests/e2e/test_users.py \
-		tests/e2e/test_tracking.py tests/e2e/test_key_tools.py tests/server/test_operators.py \
-		--deselect tests/server/test_operators.py::test_a_monitor_that_does_not_read_is_closed_and_holds_up_no_other_client
-	$(NATIVE)/bin/python -m pytest -q -m alone tests/e2e/test_hostile_input.py
-	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),300) $(if $(SEED),--seed $(SEED))
+	$(NATIVE)/bin/python $(PYTEST) $(USUAL) $(COMPILED)
+	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
 # Compiled, beside etcd and Redis; wants etcd-server, redis-server, gcc and Go.
 bench: $(NATIVE_READY)

@@ -16,6 +16,7 @@ from rich.table import Table
 from loads import Result
 
 OURS, ETCD, REDIS = "BalsaDB", "etcd", "Redis"
+PLAIN = "plain BalsaDB"
 TABLE_WIDTH = 240
 """Wide enough for every column: output that goes to a file must not be folded to 80 columns."""
 
@@ -182,6 +183,10 @@ def print_table(findings: Findings, cells: Sequence[Cell]) -> None:
     headings += [f"{name} p50/p99/p99.9 ms" for name in (OURS, ETCD, REDIS)]
     headings += [f"{name} us/op" for name in (OURS, ETCD, REDIS)]
     print_rows("cell", [*headings, "runs differ"], [[cell.label, *_row(findings, cell)] for cell in cells])
+    if PLAIN in findings.measured:
+        pairs = [(cell.label, findings.median(PLAIN, cell), findings.median(OURS, cell)) for cell in cells]
+        rows = [[label, _rate(plain), _ratio(plain, ours), _latency(plain)] for label, plain, ours in pairs]
+        print_rows("cell", [f"{PLAIN} op/s", f"x {OURS}", "p50/p99/p99.9 ms"], rows)
 
 
 def _row(findings: Findings, cell: Cell) -> list[str]:

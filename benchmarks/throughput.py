@@ -26,7 +26,7 @@ from balsadb.errors import BalsaError
 from harness import BenchError, Machine, cpu_seconds, run_main
 from lan import Lan
 from loads import KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
-from report import Cell, Findings, Measurement, judge, print_table, print_verdicts
+from report import PLAIN, Cell, Findings, Measurement, judge, print_table, print_verdicts
 from systems import Etcd, Ours, Redis, System
 
 CLIENTS = (1, 64, 256)
@@ -204,6 +204,10 @@ def start_all(stack: ExitStack, options: argparse.Namespace, directory: Path) ->
     lan = stack.enter_context(Lan(options.round_trip)) if options.round_trip else None
     if not options.skip_ours:
         benches.append(OursBench(stack.enter_context(Ours(directory / "ours", lan=lan)), options.seconds))
+    if options.plain:
+        plain = Ours(directory / "plain", command=[options.plain, "-P", "-m", "balsadb.cli.serve"], lan=lan)
+        plain.name = PLAIN
+        benches.append(OursBench(stack.enter_context(plain), options.seconds))
     if not options.skip_etcd:
         # Built before it is started, so that the compiler is not running beside anything.
         etcd = Etcd(directory / "etcd", lan=lan)
@@ -235,6 +239,9 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     )
     parser.add_argument("--only", default="", help="only cells whose name holds this, such as 'SET 64'")
     parser.add_argument("--no-spread", action="store_true", help="clients at our leader only")
+    parser.add_argument(
+        "--plain", metavar="PYTHON", help="also the package that this Python has, not compiled"
+    )
     for name in ("ours", "etcd", "redis"):
         parser.add_argument(f"--skip-{name}", action="store_true", help=f"leave {name} out")
     parser.add_argument(

@@ -1,49 +1,30 @@
-"""Options of the test suite, and what holds for tests that run beside each other."""
+"""Options of the test suite, its tiers, and the report of what was left out.
+
+A test without a mark runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone` in
+`make test-all`.
+"""
 
 from __future__ import annotations
 
 import os
-import time
+from collections import Counter
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
-settings.register_profile("quick", max_examples=20, deadline=None)
-if "PYTEST_XDIST_WORKER" in os.environ and settings.default.deadline is not None:
-    # Hypothesis measures an example by the clock on the wall, which also counts what others do meanwhile.
-    settings.register_profile("beside others", deadline=10 * settings.default.deadline)
-    settings.load_profile("beside others")
+from balsadb.version import is_compiled
+from installed import LACKS
 
+# No test may depend on the clock, and Hypothesis by default fails one whose examples take long.
+settings.register_profile("full", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("quick", settings.get_profile("full"), max_examples=20)
+settings.load_profile("full")
 
-# Tests start hundreds of servers. Each would translate all modules anew, and take three times as long.
+# Tests start hundreds of servers. Each would compile all modules again, and take three times as long.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
-SLOW_TESTS_UNTIL = float(os.environ.get("BALSADB_SLOW_TESTS_UNTIL", "inf"))
-"""Seconds since 1970. No slow test begins later; the summary says how many were skipped."""
-NO_TIME = "no time was left for slow tests"
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip slow tests when there is no time left for them."""
-    if item.get_closest_marker("slow") is not None and time.time() > SLOW_TESTS_UNTIL:
-        pytest.skip(NO_TIME)
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Say it loudly when this machine was too slow for all tests."""
-    skipped = sum(NO_TIME in str(report.longrepr) for report in terminalreporter.stats.get("skipped", ()))
-    if skipped:
-        terminalreporter.section(f"THIS MACHINE IS TOO SLOW: {skipped} SLOW TESTS WERE NOT RUN", red=True)
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """Return how many processes `-n auto` has: tests of real clusters leave half of their time to others.
-
-    `-n logical`, for tests that only calculate, is one for each processor.
-    """
-    return (os.cpu_count() or 1) * (1 if config.option.numprocesses == "logical" else 2)
+LEFT_OUT = "balsadb/left-out"
+"""Key in pytest's cache: the tests that the last run skipped for lack of something."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -53,3 +34,32 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="bring the expected traces in tests/raft/scripts to what happens now. Understand the difference "
         "first: a trace that changes is a protocol that changes, and may be a bug",
     )
+    parser.addoption(
+        "--left-out",
+        action="store_true",
+        help="run only the tests that the last run skipped for lack of a program, a package or root",
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--left-out"):
+        wanted = set(config.cache.get(LEFT_OUT, []))
+        items[:] = [item for item in items if item.nodeid in wanted]
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("patches") and is_compiled():
+        pytest.skip("patches a compiled class")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Say how many tests were skipped for lack of what."""
+    skipped = [report for report in terminalreporter.stats.get("skipped", ()) if report.longrepr]
+    reasons = {report.nodeid: report.longrepr[2].removeprefix("Skipped: ") for report in skipped}
+    lacking = {test: why.removeprefix(LACKS) for test, why in reasons.items() if why.startswith(LACKS)}
+    if hasattr(config, "cache"):
+        config.cache.set(LEFT_OUT, sorted(lacking))
+    if lacking:
+        terminalreporter.section("tests left out, and what they need")
+        for what, count in Counter(lacking.values()).most_common():
+            terminalreporter.write_line(f"{count:5} {what}")

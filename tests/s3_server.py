@@ -6,10 +6,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from urllib.request import Request, urlopen
 
+from installed import require_package
+
 
 @contextmanager
 def serving() -> Iterator[dict[str, str]]:
     """Run a server with an empty bucket `backups`; yield the variables that lead there and nowhere else."""
+    require_package("moto")
     from moto.server import ThreadedMotoServer  # takes long to import
 
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)

@@ -25,6 +25,7 @@ def some_numbers(count: int) -> list[float]:
     return [number for number in numbers if math.isfinite(number)]
 
 
+@pytest.mark.slow
 def test_a_number_is_written_with_the_digits_of_repr():
     for number in some_numbers(10_000):
         text = shortest(number).decode()
@@ -32,6 +33,7 @@ def test_a_number_is_written_with_the_digits_of_repr():
         assert significant(text) == significant(repr(number)) or text == str(int(number))
 
 
+@pytest.mark.slow
 def test_plain_digits_are_read_as_float_reads_them():
     draw = random.Random(2)
     read = 0

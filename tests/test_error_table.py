@@ -49,6 +49,7 @@ def row(text):
     return f"| `{text.replace('|', chr(92) + '|')}` | {verdict.value} | |"
 
 
+@pytest.mark.slow
 def test_every_error_that_the_source_can_send_is_in_the_table():
     missing = [row(text) for text in sent_errors() if text not in ERRORS]
     assert missing == [], "add to docs/errors.md:\n" + "\n".join(missing)

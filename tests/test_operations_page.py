@@ -75,6 +75,7 @@ def events_said() -> set[str]:
     return {str(call.args[0].value) for call in said if isinstance(call.args[0], ast.Constant)}
 
 
+@pytest.mark.slow
 def test_every_event_of_the_log_has_a_row_and_every_row_an_event():
     section = MONITORING.split("## The log\n")[1].split("\n## ")[0]
     rows = [line.split("|")[1] for line in section.splitlines() if line.startswith("| `")]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tracemalloc
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -23,6 +24,7 @@ def test_all_that_came_is_there(lengths: list[int]) -> None:
     assert pieces.joined() == expected  # it is still there
 
 
+@pytest.mark.slow
 def test_single_bytes_take_no_more_memory_than_what_has_come() -> None:
     pieces = Pieces()
     tracemalloc.start()

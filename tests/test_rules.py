@@ -35,6 +35,7 @@ def defined(module: str) -> set[str]:
     return {node.name for node in outer} | set(inner)
 
 
+@pytest.mark.slow
 def test_every_rule_is_cited_by_the_code_and_by_a_test():
     assert set(RULES) <= set(cited(SOURCE))
     assert set(RULES) <= set(cited(TESTS)) | {rule for mutant in MUTANTS for rule in mutant.rule.split(", ")}

@@ -10,6 +10,7 @@ from typing import ClassVar
 import pytest
 
 from harness import BenchError
+from installed import require
 from loads import Result, load_resp, merge, parse_report
 
 REPORT = """
@@ -73,6 +74,8 @@ def serving(handler):
 
 @pytest.mark.parametrize(("operation", "pipeline"), [("SET", 1), ("GET", 1), ("SET", 7), ("GET", 7)])
 def test_respbench_counts_what_was_answered(operation, pipeline):
+    require("gcc")
+
     class Handler(Counting):
         counts: ClassVar[Counter[bytes]] = Counter()
 
@@ -84,6 +87,8 @@ def test_respbench_counts_what_was_answered(operation, pipeline):
 
 
 def test_respbench_ends_when_a_command_is_refused_or_a_key_is_missing():
+    require("gcc")
+
     class Refusing(Counting):
         answers: ClassVar[dict[bytes, bytes]] = {b"SET": b"-ERR full\r\n", b"GET": b"$-1\r\n"}
 

@@ -223,6 +223,7 @@ def test_a_time_chooses_among_backups(run, backups, tmp_path, at, status, said):
     assert (found, said in out + err) == (status, True), out + err
 
 
+@pytest.mark.slow
 def test_backups_are_listed_and_restored_by_name_from_directories_and_buckets(
     run, backups, tmp_path, monkeypatch
 ):
@@ -337,6 +338,7 @@ def types(tmp_path):
     return node.path
 
 
+@pytest.mark.slow
 def test_inspect_looks_into_all_databases_and_types(run, types):
     assert run("inspect", types, "--keys") == (0, "big\ns\nt\nx\nz\n", "")
     assert run("inspect", types, "--keys", "--db", 3) == (0, "h\n", "")

@@ -19,6 +19,7 @@ def histogram_of(values):
     return histogram
 
 
+@pytest.mark.slow
 @given(st.lists(durations, min_size=1, max_size=200), percents)
 def test_a_percentile_is_that_of_the_sorted_list_but_for_the_stated_error(values, percent):
     histogram = histogram_of(values)
@@ -34,6 +35,7 @@ def test_count_mean_and_maximum_are_exact(values):
     assert histogram.mean_ns == sum(values) / len(values)
 
 
+@pytest.mark.slow
 @given(st.lists(durations, max_size=50), st.lists(durations, max_size=50), percents)
 def test_two_added_are_one_that_saw_both(some, others, percent):
     added = histogram_of(some)
@@ -43,6 +45,7 @@ def test_two_added_are_one_that_saw_both(some, others, percent):
     assert added.percentile_ns(percent) == both.percentile_ns(percent)
 
 
+@pytest.mark.slow
 @given(durations, st.integers(1, 1000))
 def test_many_of_one_duration_are_counted_at_once(value, times):
     at_once, singly = Histogram(), histogram_of([value] * times)
@@ -63,6 +66,7 @@ def test_what_is_out_of_range_does_not_break_it(value, counted):
     assert histogram.percentile_ns(50) == pytest.approx(counted, rel=RELATIVE_ERROR)
 
 
+@pytest.mark.slow
 @given(st.lists(durations, min_size=1, max_size=100))
 def test_percentiles_never_fall_and_never_exceed_the_maximum(values):
     histogram = histogram_of(values)

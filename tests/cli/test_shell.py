@@ -44,6 +44,7 @@ def test_answers(command, reply, people, programs):
     assert plain(reply) == programs
 
 
+@pytest.mark.slow
 def test_pairs_and_entries_of_streams_are_tables():
     assert shown([b"hgetall", b"h"], [b"name", b"Ada", "größe".encode(), b" 1"]).splitlines() == [
         "field  value",

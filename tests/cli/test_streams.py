@@ -3,7 +3,6 @@
 import signal
 import subprocess
 import sys
-import time
 
 import pytest
 
@@ -12,7 +11,7 @@ from balsadb.testing import EXIT_WITH_STDIN, LocalCluster
 
 pytestmark = pytest.mark.slow
 
-CLOSED = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"]
+CLOSED = ["/bin/sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"]
 
 
 @pytest.mark.parametrize(
@@ -20,7 +19,7 @@ CLOSED = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"]
     [(">&-", "", ""), ("2>&-", "balsadb 0", ""), ("<&- >&- 2>&-", "", ""), ("<&-", "balsadb 0", "")],
 )
 def test_a_command_does_its_work_without_them(closed, out, err):
-    line = ["sh", "-c", f'exec "$@" {closed}', "sh", sys.executable, "-m", "balsadb", "--version"]
+    line = ["/bin/sh", "-c", f'exec "$@" {closed}', "sh", sys.executable, "-m", "balsadb", "--version"]
     done = subprocess.run(line, capture_output=True, text=True)
     assert (done.returncode, done.stdout[: len(out)], done.stderr) == (0, out, err)
 
@@ -42,12 +41,13 @@ def test_no_file_gets_the_number_of_a_closed_stream():
 
 
 def test_a_server_runs_without_them_and_a_hang_up_without_anything_to_reload_changes_nothing():
-    command = ["env", "-u", EXIT_WITH_STDIN, *CLOSED, sys.executable, "-P", "-m", "balsadb.cli.serve"]
+    shell = ["/bin/sh", "-c", f"unset {EXIT_WITH_STDIN}; {CLOSED[2]}", "sh"]
+    command = [*shell, sys.executable, "-P", "-m", "balsadb.cli.serve"]
     with LocalCluster(nodes=1, command=command) as cluster, BlockingClerk(cluster.servers) as clerk:
         clerk.put("k", "v")
         process = cluster.nodes[1].process
         process.send_signal(signal.SIGHUP)
-        time.sleep(0.3)
+        clerk.put("other", "v")  # a signal is delivered before the process goes on
         assert clerk.get("k") == b"v"
         cluster.stop()
         assert process.returncode == 0

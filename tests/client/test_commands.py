@@ -385,6 +385,7 @@ def test_arguments_have_the_names_and_places_of_redis_py():
             assert (one.kind, one.default) == (other.kind, other.default), (name, one.name)
 
 
+@pytest.mark.slow
 def test_what_makes_no_sense_is_refused_before_it_is_sent():
     clerk = BlockingClerk("127.0.0.1:1")
     for refused in (

@@ -73,6 +73,7 @@ def test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth(first):
         assert all(call.done for call in calls.values())
 
 
+@pytest.mark.slow
 def test_the_runs_see_what_they_are_for():
     retries = successes = 0
     errors = set()

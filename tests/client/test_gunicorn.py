@@ -12,6 +12,7 @@ import pytest
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
+from installed import require_package
 
 WORKERS = 4
 REQUESTS = 250
@@ -23,6 +24,7 @@ INCREMENTS = 40
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 @pytest.mark.parametrize("kind", [["sync"], ["gthread", "--threads", "4"]], ids=lambda kind: kind[0])
 def test_four_workers_count_to_ten_thousand(kind, tmp_path):
+    require_package("gunicorn")
     options = ["--preload", "--workers", str(WORKERS), "--worker-class", *kind]
     with LocalCluster() as cluster, socket.create_server(("127.0.0.1", 0), backlog=128) as listener:
         gunicorn = subprocess.Popen(

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from installed import require_package
+
 ROOT = Path(__file__).parents[2]
 PROGRAM = """
 from collections.abc import AsyncIterator, Awaitable, Iterator
@@ -41,6 +43,7 @@ async def use(clerk: Clerk[str], plain: BlockingClerk) -> None:
 
 @pytest.mark.slow
 def test_results_and_arguments_have_their_types(tmp_path):
+    require_package("mypy")
     file = tmp_path / "program.py"
     file.write_text(PROGRAM)
     command = [sys.executable, "-m", "mypy", "--config-file", "pyproject.toml", str(file)]

@@ -80,11 +80,13 @@ def test_there_is_a_fixture_and_each_is_small():
         }
 
 
+@pytest.mark.slow
 def test_this_version_can_make_one(tmp_path):
     make(tmp_path / "new")
     assert inspect(str(unpack(tmp_path / "new", tmp_path))).sound
 
 
+@pytest.mark.slow
 def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_path):
     expected = expected_of(fixture)
     data = unpack(fixture, tmp_path)
@@ -100,6 +102,7 @@ def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_what_a_clerk_sends_again_is_not_done_twice_by_another_version(fixture, tmp_path):
     expected = expected_of(fixture)
     data = unpack(fixture, tmp_path)
@@ -114,6 +117,7 @@ def test_what_a_clerk_sends_again_is_not_done_twice_by_another_version(fixture, 
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_what_this_version_adds_to_it_is_there_after_the_next_start(fixture, tmp_path):
     expected = expected_of(fixture)
     data = unpack(fixture, tmp_path)
@@ -143,6 +147,7 @@ def test_inspect_finds_nothing_wrong_with_it(fixture, tmp_path):
     assert report.sound
 
 
+@pytest.mark.slow
 def test_a_backup_is_verified_and_restored(fixture, tmp_path):
     expected = expected_of(fixture)
     file = tmp_path / "backup"

@@ -52,6 +52,7 @@ async def greet(node, greeting: bytes) -> list:
         writer.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [PROTOCOL_VERSION - 1, PROTOCOL_VERSION + 1, 1000])
 def test_a_node_of_another_protocol_is_refused_with_both_numbers_and_a_line_in_the_log(
     version, tmp_path, monkeypatch
@@ -71,6 +72,7 @@ def test_a_node_of_another_protocol_is_refused_with_both_numbers_and_a_line_in_t
     assert answer.reason in line
 
 
+@pytest.mark.slow
 def test_a_hello_with_more_fields_than_this_version_knows_is_judged_by_its_number(tmp_path):
     """So a newer node learns why it is refused, however its hello has grown."""
     body = msgspec.msgpack.encode([*msgspec.structs.astuple(hello(PROTOCOL_VERSION + 1)), "new", {"a": 1}])

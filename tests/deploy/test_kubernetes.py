@@ -14,6 +14,7 @@ from balsadb.address import parse_address
 from balsadb.server.observability import http
 from balsadb.server.runtime.node import DRAIN_SECONDS_MAX
 from deploy.settings import parse_serve, serve_lines
+from installed import require
 
 FOLDER = Path(__file__).parents[2] / "deploy/kubernetes"
 OBJECTS = [
@@ -141,7 +142,7 @@ def test_an_update_evicts_one_pod_after_the_other_so_that_the_budget_is_asked(tm
     text = (FOLDER / "statefulset.yaml").read_text()
     loop = re.search(r"^#   for .*?^#   done$", text, re.MULTILINE | re.DOTALL)[0].replace("#   ", "")
     environment = os.environ | {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
-    subprocess.run(["sh", "-euc", loop], env=environment, check=True, timeout=30)
+    subprocess.run([require("sh"), "-euc", loop], env=environment, check=True, timeout=30)
     ((label, value),) = LABELS.items()
     first, *others = (tmp_path / "kubectl.calls").read_text().splitlines()
     assert first.startswith(f"get pods -l {label}={value} ")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import pytest
 import yaml
 
 from balsadb.version import __version__
-from installed import lacks, require
+from installed import require
 
 ROOT = Path(__file__).parents[2]
 FILE = ROOT / ".github/workflows/release.yml"
@@ -41,7 +40,7 @@ def test_only_jobs_without_a_checkout_may_publish_and_only_after_all_others():
 @pytest.mark.parametrize(("tag", "status"), [(f"v{__version__}", 0), ("v0.0.1", 1)])
 def test_the_tag_must_be_the_version(tag, status):
     line = [
-        shutil.which("bash") or lacks("bash is not installed"),
+        require("bash"),
         "-ec",
         JOBS["version"]["steps"][-1]["run"],
     ]

@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import pytest
-from playwright.sync_api import Page, sync_playwright
 
-from installed import require
+from installed import require, require_package
 
 SOON_MS = 15_000
 """What must show on a page shows within this time, or the test fails."""
 
 
+def expect(*arguments):
+    """Playwright's `expect`; tests are collected without that package, too."""
+    from playwright import sync_api
+
+    return sync_api.expect(*arguments)
+
+
 @pytest.fixture(scope="module")
 def browser():
     program = require("chromium")
+    require_package("playwright")
+    from playwright.sync_api import sync_playwright
+
     with sync_playwright() as playwright:
         # Without its sandbox, because tests may run as root, where it has none.
         # No `close`, which has no time limit. Playwright's own end kills a Chromium that hangs after 30 s.
@@ -27,7 +36,7 @@ def opened(browser):
     """Open pages; at the end, none of them may have complained about anything but a node that is away."""
     contexts, complaints = [], []
 
-    def open_page(node, *, events: str | None = None, **options) -> Page:
+    def open_page(node, *, events: str | None = None, **options):
         context = browser.new_context(**options)
         contexts.append(context)
         page = context.new_page()

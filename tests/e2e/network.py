@@ -49,7 +49,7 @@ class Network:
         """`directory` takes the tables of hosts."""
         require("ip")
         if os.geteuid() != 0:
-            lacks("only root can make networks of several machines")
+            lacks("root")
         self._switch = Namespace()
         self._switch.run("ip link add switch type bridge && ip link set switch up")
         self.machines = {name: Namespace() for name in names}

@@ -8,10 +8,9 @@ import time
 import urllib.request
 
 import pytest
-from playwright.sync_api import expect
 
 from balsadb.testing import LocalCluster
-from e2e.browser import SOON_MS
+from e2e.browser import SOON_MS, expect
 
 
 def status_of(node) -> dict:

@@ -6,10 +6,9 @@ import json
 
 import pytest
 import redis
-from playwright.sync_api import Page, expect
 
 from balsadb.testing import LocalCluster
-from e2e.browser import SOON_MS
+from e2e.browser import SOON_MS, expect
 
 PASSWORD = "a password"
 EVIL = "<img src=x onerror=document.title=1>"
@@ -35,7 +34,7 @@ def client(node):
 def enter(node, opened):
     """Open a view and log in."""
 
-    def enter(view: str, **options) -> Page:
+    def enter(view: str, **options):
         page = opened(node, **options)
         go(page, view)
         page.get_by_label("Password").fill(PASSWORD)
@@ -47,7 +46,7 @@ def enter(node, opened):
     return enter
 
 
-def go(page: Page, view: str) -> None:
+def go(page, view: str) -> None:
     expect(page.locator("#views")).to_be_visible(timeout=SOON_MS)
     page.evaluate("view => { location.hash = view; }", view)
 

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import pytest
 import redis
-from playwright.sync_api import Page, expect
 
 from balsadb.testing import LocalCluster
-from e2e.browser import SOON_MS
+from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import PASSWORD, go
 from e2e.test_membership import status_of, voters, wait_until
 
 
-def submit(page: Page, change: str, agree: bool = True) -> str:
+def submit(page, change: str, agree: bool = True) -> str:
     """Press the form's button, answer the question, and return it."""
     asked = []
     page.once("dialog", lambda box: (asked.append(box.message), box.accept() if agree else box.dismiss()))
@@ -20,7 +19,7 @@ def submit(page: Page, change: str, agree: bool = True) -> str:
     return asked[0]
 
 
-def name_newcomer(page: Page, node) -> None:
+def name_newcomer(page, node) -> None:
     page.get_by_label("Id of the new node").fill(str(node.id))
     page.get_by_label("Its peer address").fill(node.peer_address)
     page.get_by_label("Its client address").fill(node.client_address)

@@ -14,9 +14,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from playwright.sync_api import Page, expect
 
-from e2e.browser import SOON_MS
+from e2e.browser import SOON_MS, expect
 
 DESKTOP = {"viewport": {"width": 1280, "height": 720}}
 PHONE = {"viewport": {"width": 375, "height": 667}, "is_mobile": True, "has_touch": True}
@@ -59,7 +58,7 @@ def take(tmp_path):
     """Take a picture of a page as soon as `part` of it shows `text`."""
     directory = Path(os.environ.get("PICTURES") or tmp_path)
 
-    def take(page: Page, name: str, part: str, text: str) -> None:
+    def take(page, name: str, part: str, text: str) -> None:
         expect(page.locator(part)).to_contain_text(text, timeout=SOON_MS)
         page.screenshot(path=directory / f"{name}.png", full_page=True)
         assert page.evaluate("document.documentElement.scrollWidth") <= page.viewport_size["width"], name
@@ -68,12 +67,12 @@ def take(tmp_path):
     return take
 
 
-def go(page: Page, view: str) -> None:
+def go(page, view: str) -> None:
     expect(page.locator("#views")).to_be_visible(timeout=SOON_MS)
     page.evaluate("view => { location.hash = view; }", view)
 
 
-def choose(page: Page, key: str) -> None:
+def choose(page, key: str) -> None:
     go(page, "keys")
     page.get_by_role("link", name=key).click(timeout=SOON_MS)
     expect(page.locator("#value h2")).to_have_text(key, timeout=SOON_MS)

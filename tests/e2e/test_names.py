@@ -124,7 +124,7 @@ OWN_HOSTS = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/order" /etc/
 def test_a_node_waits_for_its_own_name(tmp_path):
     """That of a machine or pod which has just been made may be published a little later."""
     if os.geteuid() != 0:
-        lacks("only root can give a process another table of hosts")
+        lacks("root")
     hosts = tmp_path / "hosts"
     hosts.touch()
     (tmp_path / "order").write_text("hosts: files\n")  # the server's C library must ask no name server

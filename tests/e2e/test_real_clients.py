@@ -222,7 +222,7 @@ def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, 
     ]
     done = subprocess.run(install, capture_output=True, text=True, timeout=100, check=False)
     if done.returncode:
-        lacks(f"npm can't install the clients: {done.stderr}")
+        lacks(f"Redis clients from npm: {done.stderr}")
 
     def replies(address: str) -> list[str]:
         program = [require("node"), Path(__file__).with_name("node_clients.js"), *address.split(":")]

@@ -28,6 +28,7 @@ def test_seeds_and_former_finds_hold(target):
         assert target.run(data) == target.run(data)
 
 
+@pytest.mark.long
 @targets
 def test_made_inputs_hold_and_none_takes_long(target):
     mutator = Mutator(target, seed=1)
@@ -42,6 +43,7 @@ def test_made_inputs_hold_and_none_takes_long(target):
     assert len(said) > 2, "the inputs don't get anywhere"
 
 
+@pytest.mark.slow
 @targets
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

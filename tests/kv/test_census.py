@@ -28,6 +28,7 @@ FLUSHALL|DBSIZE|DBSIZE|DBSIZE
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_keys_are_counted_by_type_through_all_commands_and_restarts(seed: int) -> None:
     ours, seen = Upgraded(), set()

@@ -62,6 +62,7 @@ def small_generations(monkeypatch):
     monkeypatch.setattr(deadlines, "REFILL_HINTS", 2)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_generations")
 def test_any_history_is_answered_as_by_one_dict():
     class OverMemory(DeltaModel):

@@ -46,6 +46,7 @@ def test_no_payload_of_a_known_version_raises(data):
     assert outcome.ran or len(machine) == 0
 
 
+@pytest.mark.slow
 @given(STRUCTURES, st.integers(0, 3))
 def test_no_structure_in_a_payload_raises(structure, wrapped):
     machine = StateMachine([1])
@@ -125,6 +126,7 @@ print(machine.digest().decode(), len(machine), replies[-1])
 """
 
 
+@pytest.mark.slow
 def test_the_order_of_hash_tables_does_not_matter():
     """Bad input 37: Python seeds its hashes anew in every process."""
     said = {

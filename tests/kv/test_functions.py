@@ -229,6 +229,7 @@ def test_a_script_that_comes_again_is_not_read_again():
     assert scripts.read(text) is scripts.find(scripts.read(text).sha)
 
 
+@pytest.mark.slow
 def test_all_scripts_of_a_transaction_have_a_limit_together(fed):
     work = b"local s = ('x'):rep(55e6) return 1"  # as many steps as three million additions
     replies = fed.batch([EXEC, b"6"], *[[b"EVAL", work, b"0"]] * 6)[0]

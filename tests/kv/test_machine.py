@@ -303,6 +303,7 @@ def test_replies_count_against_what_one_entry_may_do(fed):
     assert len(fed.do("GETRANGE k 1 -1")) == VALUE_BYTES_MAX - 1
 
 
+@pytest.mark.slow
 def test_sums_of_enormous_numbers_count_against_what_one_entry_may_do(fed):
     """Each takes milliseconds, and an entry full of them would stop all nodes for longer than that."""
     replies = fed.batch(*["INCRBYFLOAT k 1e4900", "DEL k"] * 200)

@@ -30,6 +30,7 @@ def write_all(machine: StateMachine, base: MemoryBase) -> None:
         store.written(checkpoint)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(st.integers(1, 60), min_size=1, max_size=5, unique=True).map(sorted),

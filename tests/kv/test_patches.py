@@ -113,6 +113,7 @@ def run_beside_memory(base, seed: int, cache_bytes: int, entries: int) -> Node:
     return node
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "cache_bytes"), [(0, 2**34), (1, 2**34), (2, 50_000), (3, 50_000)])
 def test_pages_come_back_from_the_disk_as_they_are_in_memory(seed: int, cache_bytes: int) -> None:
     node = run_beside_memory(MemoryBase(), seed, cache_bytes, 900)
@@ -121,6 +122,7 @@ def test_pages_come_back_from_the_disk_as_they_are_in_memory(seed: int, cache_by
     assert all(name[:-1] in node.base.records for name in patches), "a patch goes with its page"
 
 
+@pytest.mark.slow
 def test_rocksdb_has_the_same_and_a_backup_gets_whole_pages(tmp_path) -> None:
     store = StateStore(str(tmp_path / "state"))
     try:
@@ -198,6 +200,7 @@ def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk
     assert results[0][1] < 150, "pages are no keys"
 
 
+@pytest.mark.slow
 def test_the_largest_elements_have_short_patches_and_come_through_a_backup(tmp_path) -> None:
     store = StateStore(str(tmp_path / "state"))
     try:

@@ -59,6 +59,7 @@ def with_pages() -> Upgraded:
     return ours
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, REPLY_TOO_LONG], ids=["key", "entry", "reply"])
 def test_a_command_that_meets_a_limit_changes_nothing(monkeypatch, cause: Refusal) -> None:
     if cause is REPLY_TOO_LONG:

@@ -107,6 +107,7 @@ def test_what_depends_on_a_node_never_runs_from_the_log(timed, command):
     assert timed.machine.read_transaction([command.encode().split()])[0].text.startswith(b"ERR Command not")
 
 
+@pytest.mark.slow
 @settings(max_examples=120, deadline=None)
 @given(st.randoms(use_true_random=False), st.sampled_from([0, 400, 1_000_000]), st.integers(1, 7))
 def test_what_is_there_all_the_time_is_returned_whatever_else_changes(

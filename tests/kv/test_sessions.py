@@ -533,6 +533,7 @@ class Model:
         return reply if same == amount else REUSED
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(STEPS)
 def test_whatever_is_sent_runs_as_in_the_model(steps):
@@ -582,7 +583,7 @@ def test_whatever_is_sent_runs_as_in_the_model(steps):
 # ------------------------------------------------------------------------- many
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_hundred_thousand_sessions_take_bounded_memory_and_their_checkpoints_bounded_work(capsys):
     machine, count = StateMachine([1]), 100_000
     tracemalloc.start()

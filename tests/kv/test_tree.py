@@ -110,6 +110,7 @@ def test_list_tree_is_a_list(seed):
             assert tree.value_range(start, 100) == model[start : start + 100]
 
 
+@pytest.mark.slow
 def test_queue_keeps_its_pages_full_and_few():
     _, space = machine_and_space()
     collection = space.own(KEY, LIST)

@@ -9,17 +9,14 @@ import time
 import pytest
 
 from balsadb.redis import Redis, failover
-from installed import lacks
+from installed import require_package
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def kombu():
-    try:
-        import kombu
-    except ImportError:
-        lacks("kombu is not installed")
+    require_package("kombu")
     import kombu.asynchronous
 
     import balsadb.redis.kombu  # noqa: F401

@@ -22,6 +22,7 @@ def names(*sources):
     return {name for pair in found for name in pair if name}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("theirs", [redis.SSLConnection, redis.asyncio.Connection, SSLConnection])
 def test_no_private_name_is_taken_twice(theirs):
     ours = names(failover.FailOver, connection.Blocking, twin.Awaited)

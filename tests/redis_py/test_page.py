@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import signal
 import subprocess
@@ -11,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from installed import lacks
+from installed import require_package
 from operations_page import Block, read
 
 pytestmark = pytest.mark.slow
@@ -84,11 +83,6 @@ def shell(cluster, tmp_path):
         process.communicate(timeout=30)
 
 
-def needs(package):
-    if importlib.util.find_spec(package) is None:
-        lacks(f"{package} is not installed")
-
-
 def ends(process):
     output, _ = process.communicate(timeout=90)
     assert process.returncode == 0, output
@@ -110,19 +104,19 @@ def test_the_first_programs(shell, program):
 
 
 def test_celery_does_each_task_once_while_a_leader_is_killed(cluster, shell, tmp_path):
-    needs("celery")
+    require_package("celery")
     (tmp_path / "shop.py").write_text((CELERY + TASK).replace(SERVERS, ",".join(cluster.servers)))
     shell("-m", "celery", "-A", "shop", "worker", "--concurrency", "2", "--loglevel", "error")
     kill_leader_when_ready(cluster, shell(program=SELL))
 
 
 def test_caches_of_django_go_on_while_a_leader_is_killed(cluster, shell):
-    needs("django_redis")
+    require_package("django_redis")
     kill_leader_when_ready(cluster, shell(program=DJANGO + USE_CACHES))
 
 
 def test_rq_runs_a_job(shell):
-    needs("rq")
+    require_package("rq")
     ends(shell(program=RQ))
     options = [
         word for line in PAGE.read_text().splitlines() if "`rq worker" in line for word in line.split()

@@ -310,6 +310,7 @@ def test_a_hundred_thousand_commands_in_one_piece_take_linear_time():
     assert len(CommandParser().feed(command * 100_000)) == 100_000
 
 
+@pytest.mark.slow
 def test_a_command_of_the_most_arguments_in_many_pieces_takes_linear_time():
     stream = encode_command([b"x"] * ARGUMENTS_MAX)
     assert cpu_seconds([stream[at : at + 7] for at in range(0, len(stream), 7)]) < 1.0

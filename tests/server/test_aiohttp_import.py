@@ -4,6 +4,8 @@ import ssl
 import subprocess
 import sys
 
+import pytest
+
 SERVING = """
 import ssl
 from balsadb.server.observability.aiohttp_import import import_for_serving
@@ -23,9 +25,11 @@ def output(program: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.slow
 def test_all_others_find_the_certificates_that_the_system_trusts():
     assert output(SERVING) == str(ssl.create_default_context().cert_store_stats())
 
 
+@pytest.mark.slow
 def test_a_program_that_runs_a_node_may_be_a_client_by_https():
     assert output(EMBEDDING) == str(ssl.create_default_context().cert_store_stats())

@@ -165,6 +165,7 @@ def test_what_members_say_is_read():
     assert read_report(Refusal(b"NOPERM")) is None
 
 
+@pytest.mark.slow
 def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, monkeypatch):
     async def run(variables):
         settings = {"backup_dir": "s3://backups/here", "backup_every_ms": 500, "backup_keep": 1}
@@ -188,6 +189,7 @@ def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, mon
         asyncio.run(run(variables))
 
 
+@pytest.mark.slow
 def test_a_node_puts_backups_into_its_directory(tmp_path, monkeypatch):
     (tmp_path / "backups").mkdir()
 

@@ -36,6 +36,7 @@ def copies(certificates, tmp_path):
     return Path(shutil.copytree(certificates, tmp_path / "copies"))
 
 
+@pytest.mark.slow
 def test_certificates_made_as_the_page_says_are_good(certificates, capsys):
     peer, client = of_peers(certificates, "peer-1", 1), of_clients(certificates)
     for one in (peer, client):

@@ -229,6 +229,7 @@ def test_a_turn_takes_so_many_commands_and_the_rest_has_its_turn_later():
     assert turns >= 8 * 10_000 // (TURN_COMMANDS_MAX + slice_max)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("data", "turns"), [(b"PING\r\n", 3), (b"PING\r\n" + b" " * 600, 5)])
 def test_a_client_that_sends_little_is_not_kept_waiting_by_clients_that_send_much(data, turns):
     rig = Rig()

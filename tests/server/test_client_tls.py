@@ -21,6 +21,7 @@ async def until(condition) -> None:
             await asyncio.sleep(0.005)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make_loop", LOOPS)
 def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
     make_loop, certificates, tmp_path, monkeypatch

@@ -200,6 +200,7 @@ def test_a_closed_client_keeps_no_buffer_until_the_next_collection_of_garbage(se
     assert connection._parser.buffered_bytes == 0
 
 
+@pytest.mark.slow
 def test_a_client_that_has_left_leaves_no_garbage(server):
     """A full collection of garbage looks at thousands of other clients."""
 

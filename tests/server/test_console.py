@@ -265,6 +265,7 @@ async def download(page: Browser, headers: dict[str, str], path) -> int:
         return answer.status
 
 
+@pytest.mark.slow
 def test_a_backup_is_downloaded_as_the_file_that_restore_takes(tmp_path):
     async def test(node, page) -> None:
         file = tmp_path / "backup"
@@ -278,6 +279,7 @@ def test_a_backup_is_downloaded_as_the_file_that_restore_takes(tmp_path):
     with_node(tmp_path, test)
 
 
+@pytest.mark.slow
 def test_a_backup_is_for_users_who_may_have_all_data(tmp_path, password_file):
     async def test(node, page) -> None:
         file = tmp_path / "backup"

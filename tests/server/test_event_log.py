@@ -65,6 +65,7 @@ def test_what_is_none_is_left_out_and_so_is_a_node_that_is_not_known():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 @given(text=st.text(max_size=200))
 def test_no_text_leaves_its_line_or_moves_a_cursor(format, text):

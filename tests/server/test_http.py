@@ -186,6 +186,7 @@ def test_connections_that_say_nothing_keep_no_health_check_out():
     asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_its_answers_keeps_no_place():
     async def run() -> None:
         runner = await http.start(http.create_app(Health()), "127.0.0.1", 0, connections_max=4)

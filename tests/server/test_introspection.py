@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from server.lone_node import lone_node
 
 
+@pytest.mark.slow
 def test_the_cause_of_a_handover_is_a_stop_a_slow_disk_or_unknown(tmp_path):
     async def scenario() -> None:
         async with lone_node(tmp_path / "data") as node:

@@ -203,6 +203,7 @@ def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(pl
     play(test)
 
 
+@pytest.mark.slow
 def test_of_what_comes_together_with_a_password_little_is_held_while_that_is_checked(play, monkeypatch):
     """There may be thousands of connections that wait for the same answer."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 
+import pytest
 import uvloop
 
 from balsadb.server.runtime.memory import NEVER
@@ -18,6 +19,7 @@ QUESTIONS = {
 }
 
 
+@pytest.mark.slow
 def test_a_long_lived_connection_leaves_no_garbage_when_it_closes(tmp_path):
     """With four million records in memory a full collection stops the node for two seconds."""
 

@@ -49,6 +49,7 @@ def families(tmp_path_factory):
     return asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_names_follow_the_conventions_and_every_metric_explains_itself(families):
     for name, family in families.items():
         if name.startswith("process_"):
@@ -138,6 +139,7 @@ def test_a_client_that_asks_without_pause_does_not_keep_the_node_busy(tmp_path, 
     assert len(made) == 1
 
 
+@pytest.mark.slow
 def test_two_nodes_in_one_process_have_figures_of_their_own(tmp_path):
     async def run() -> None:
         async with lone_node(tmp_path / "a") as first, lone_node(tmp_path / "b") as second:

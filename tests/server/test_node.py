@@ -34,6 +34,7 @@ def test_an_unhandled_error_is_one_line_with_its_trace(told):
     assert fields["trace"].rstrip().endswith("IndexError: list index out of range")
 
 
+@pytest.mark.slow
 def test_a_start_says_where_it_serves_and_what_it_found(told, tmp_path):
     async def scenario() -> None:
         members = {1: "db1.test:8001"}
@@ -51,6 +52,7 @@ def test_a_start_says_where_it_serves_and_what_it_found(told, tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_copies_of_a_state_that_a_killed_process_was_sending_are_removed_at_the_start(tmp_path):
     """Hard links keep files on the disk that the state has long done without."""
     left = tmp_path / "data" / "group-0" / "outgoing" / "17"

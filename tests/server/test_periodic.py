@@ -78,6 +78,7 @@ def _armed_in(function: ast.FunctionDef) -> set[str]:
     return {getattr(argument, "attr", "") for timer in timers for argument in timer.args}
 
 
+@pytest.mark.slow
 def test_nothing_else_of_the_server_arms_itself_again():
     for path in Path(balsadb.server.__file__).parent.rglob("*.py"):
         if path.name != Path(periodic.__file__).name:

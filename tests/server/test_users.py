@@ -99,6 +99,7 @@ def test_a_user_logs_in_and_may_do_what_the_rights_say(tmp_path, password_file):
     play(tmp_path, test, password_file=password_file)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lines", "last"),
     [
@@ -211,6 +212,7 @@ def test_on_a_node_without_a_password_every_client_may_become_default_with_any(t
     play(tmp_path, test)
 
 
+@pytest.mark.slow
 def test_users_can_not_take_the_places_of_default(tmp_path, password_file):
     async def test(node, admin):
         await admin("ACL SETUSER alice on >wonder +ping")
@@ -318,6 +320,7 @@ def test_the_line_of_default_says_what_holds_and_changes_nothing(is_open):
         assert make_loggable(argv, at_node(Users())) == DEFAULT_USER
 
 
+@pytest.mark.slow
 def test_users_are_there_after_a_start_from_the_log_and_from_the_state(tmp_path):
     async def before(node, admin):
         await make_alice(admin)

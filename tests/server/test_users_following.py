@@ -29,6 +29,7 @@ def names(reply) -> list[bytes]:
     return [change[1] for change in reply[1]]
 
 
+@pytest.mark.slow
 def test_changes_of_keys_that_a_user_may_not_read_are_left_out(tmp_path):
     async def test(node, admin):
         await make_alice(admin, "%W~log:* %R~news:*")
@@ -45,6 +46,7 @@ def test_changes_of_keys_that_a_user_may_not_read_are_left_out(tmp_path):
     play(tmp_path, test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "heard"),
     [
@@ -70,6 +72,7 @@ def test_rights_that_change_while_a_user_waits_decide_what_comes(tmp_path, chang
     play(tmp_path, test)
 
 
+@pytest.mark.slow
 def test_a_later_user_of_the_same_name_does_not_inherit_a_wait(tmp_path):
     async def test(node, admin):
         await make_alice(admin)

@@ -20,6 +20,7 @@ async def leave(node, *inputs: bytes, pause: float) -> None:
     await writer.wait_closed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "inputs",
     [

@@ -130,6 +130,7 @@ async def check(place: Place, row: Row, command: str) -> None:
         assert not await place.may(row.port, command, await place.user(f"+@all {rest}")), rest
 
 
+@pytest.mark.slow
 def test_every_cell_of_the_table_is_true(tmp_path):
     secret, password = tmp_path / "secret", tmp_path / "password"
     for file, text in ((secret, SECRET), (password, "secret")):
@@ -154,6 +155,7 @@ def test_every_cell_of_the_table_is_true(tmp_path):
     asyncio.run(asyncio.wait_for(run(), 100))
 
 
+@pytest.mark.slow
 def test_without_a_password_file_every_client_is_default(tmp_path):
     async def run() -> None:
         async with lone_node(tmp_path / "data") as node:

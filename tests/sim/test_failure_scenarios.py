@@ -84,6 +84,7 @@ def new_leader(cluster: LabCluster, former: int, milliseconds: int = RECOVERY_MS
 # ------------------------------------------------------------------------------------------------ partitions
 
 
+@pytest.mark.slow
 def test_a_leader_in_the_minority_acknowledges_nothing_and_steps_down_while_the_majority_serves(seed):
     with LabCluster(5, seed=seed) as cluster:
         leader = settled(cluster)
@@ -114,6 +115,7 @@ def test_a_leader_that_can_send_and_not_receive_is_replaced_without_a_storm_of_e
         assert max(cluster.term(node) for node in cluster.servers) <= term + 2
 
 
+@pytest.mark.slow
 def test_a_follower_that_can_receive_and_not_send_does_not_disturb_the_cluster(seed):
     with LabCluster(3, seed=seed) as cluster:
         leader = settled(cluster)
@@ -127,6 +129,7 @@ def test_a_follower_that_can_receive_and_not_send_does_not_disturb_the_cluster(s
         assert cluster.check_terms() == term
 
 
+@pytest.mark.slow
 def test_two_servers_that_do_not_see_each_other_and_both_see_the_third_go_on(seed):
     """One of the two leads: the other one hears no node, and may not depose it."""
     with LabCluster(3, seed=seed) as cluster:
@@ -141,6 +144,7 @@ def test_two_servers_that_do_not_see_each_other_and_both_see_the_third_go_on(see
         assert cluster.term(leader) == term
 
 
+@pytest.mark.slow
 def test_a_ring_in_which_each_sees_another_majority_makes_progress_without_two_leaders(seed):
     with LabCluster(5, seed=seed) as cluster:
         settled(cluster)
@@ -164,6 +168,7 @@ def test_a_ring_in_which_each_sees_another_majority_makes_progress_without_two_l
         assert max(cluster.term(node) for node in cluster.servers) <= term + 5
 
 
+@pytest.mark.slow
 def test_a_server_that_was_isolated_for_long_deposes_no_leader_on_its_return(seed):
     with LabCluster(3, seed=seed) as cluster:
         leader = settled(cluster)
@@ -197,6 +202,7 @@ def test_a_long_log_of_an_old_term_and_a_short_one_of_a_new_term_elect_a_leader(
         assert all(index > acknowledged for index in done), "proposed again, after the old log was given up"
 
 
+@pytest.mark.slow
 def test_a_candidate_whose_log_is_behind_costs_no_election(seed):
     """No node leads, and no other asks: it must neither win nor move the others to new terms."""
     with LabCluster(5, seed=seed) as cluster:
@@ -287,6 +293,7 @@ def test_a_leader_whose_disk_takes_seconds_for_a_sync_makes_room_for_another(see
         cluster.connected = set(cluster.servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_a_network_that_loses_doubles_reorders_and_delays_costs_time_and_nothing_else(seed):
     plan = FaultPlan(
@@ -297,6 +304,7 @@ def test_a_network_that_loses_doubles_reorders_and_delays_costs_time_and_nothing
     assert outcome.operations > 20
 
 
+@pytest.mark.slow
 def test_wall_clocks_that_jump_by_an_hour_change_no_election_and_no_answer(seed):
     with LabCluster(3, seed=seed) as cluster:
         leader = settled(cluster)
@@ -485,6 +493,7 @@ def test_a_leader_that_was_acknowledged_a_moment_ago_still_asks_for_every_read(s
         assert answer(cluster, read)
 
 
+@pytest.mark.slow
 def test_a_client_that_changes_servers_never_sees_the_state_go_back(seed):
     with LabCluster(5, seed=seed) as cluster:
         leader = settled(cluster)

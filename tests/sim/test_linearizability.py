@@ -180,6 +180,7 @@ def lived(rng: random.Random) -> list[Operation]:
     return sorted(operations, key=lambda op: op.called)
 
 
+@pytest.mark.slow
 def test_its_shortcuts_agree_with_trying_every_order():
     verdicts = {Verdict.LINEARIZABLE: 0, Verdict.VIOLATION: 0}
     for seed in range(1500):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import run_seed
@@ -63,6 +65,7 @@ def test_counts_of_runs_add_up_and_are_told():
     )
 
 
+@pytest.mark.slow
 def test_a_run_tells_what_it_has_seen():
     outcome, _ = run_seed(1, FaultPlan(nodes=3, changes=120.0, transfers=60.0))
     assert outcome.members.asked > 0

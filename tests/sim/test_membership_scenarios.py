@@ -151,6 +151,7 @@ def test_the_vote_of_a_leader_that_leaves_does_not_count(seed):
         cluster.one(2)
 
 
+@pytest.mark.slow
 def test_a_server_that_was_removed_while_it_was_cut_off_does_not_disturb_the_cluster_on_its_return(seed):
     with LabCluster(4, seed=seed) as cluster:
         leader = settled(cluster)

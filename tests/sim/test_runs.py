@@ -20,6 +20,7 @@ from balsadb.sim.world import World
 BUSY = FaultPlan(nodes=3, loss=0.05, crashes=60.0, coups=60.0, clock_jumps=60.0, small_caches=True)
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run():
     (first, _), (second, _) = run_seed(7, BUSY), run_seed(7, BUSY)
     assert first.trace_hash == second.trace_hash
@@ -27,6 +28,7 @@ def test_the_same_seed_gives_the_same_run():
     assert first.faults == second.faults > 0
 
 
+@pytest.mark.slow
 def test_another_seed_gives_another_run():
     assert run_seed(7, BUSY)[0].trace_hash != run_seed(8, BUSY)[0].trace_hash
 
@@ -80,6 +82,7 @@ def test_a_failure_is_told_with_everything_that_repeats_it(monkeypatch, error, k
     assert "seed 42 failed" in done.output
 
 
+@pytest.mark.slow
 def test_the_worst_of_many_outcomes_is_the_status(monkeypatch):
     passed, _ = run_seed(7, BUSY)
     kinds = [Kind.PASSED, Kind.LIVENESS, Kind.SAFETY, Kind.CRASH]

@@ -107,6 +107,7 @@ def test_a_session_ends_everywhere_at_the_same_entry_though_no_client_writes():
         assert lab.machine(1).read([b"GET", b"counter"]) == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jump_ms", [HOUR_MS, -HOUR_MS])
 def test_a_wall_clock_an_hour_wrong_on_any_one_node_changes_nothing(jump_ms):
     with Sessions() as lab:

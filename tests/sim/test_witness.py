@@ -6,6 +6,7 @@ import itertools
 import random
 
 import msgspec
+import pytest
 
 from balsadb.kv.batch import ONCE_EXEC, encode_batch
 from balsadb.kv.machine import Outcome, StateMachine
@@ -59,6 +60,7 @@ def test_two_operations_that_look_alike_are_left_to_the_search():
     assert check(operations, order=[A, A]).verdict is Verdict.LINEARIZABLE
 
 
+@pytest.mark.slow
 def test_some_order_of_the_writes_explains_a_history_exactly_when_some_order_of_everything_does():
     verdicts = []
     for seed in range(1500):
@@ -117,6 +119,7 @@ def test_deletions_are_told_apart_by_their_marks():
     assert not explains(operations, [A, (b"k", b"second"), (b"k", b"first")])
 
 
+@pytest.mark.slow
 def test_the_log_spares_the_search_whatever_the_faults_were():
     for seed in (17, 109):  # histories with many unanswered calls, which took the search a long time
         outcome, world = run_seed(seed)

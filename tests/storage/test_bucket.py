@@ -55,6 +55,7 @@ def at(monkeypatch, seconds: int) -> None:
     monkeypatch.setattr("balsadb.storage.saved_backups.time", clock)
 
 
+@pytest.mark.slow
 def test_backups_of_a_cluster_are_kept_counted_and_found_as_in_a_directory(state, objects, monkeypatch):
     for other in ("s3://backups/of", PLACE):
         with Bucket(other).writing("20200101T000000Z-00000000-1.balsa", 1) as file:
@@ -76,6 +77,7 @@ def test_backups_of_a_cluster_are_kept_counted_and_found_as_in_a_directory(state
     assert [one.info and one.info.created_ms for one in found] == [1_700_000_003_000, 1_700_000_002_000, None]
 
 
+@pytest.mark.slow
 def test_an_object_is_sent_in_parts_and_read_bit_by_bit(objects, server):
     pieces = [bytes([number]) * 1_000_003 for number in range(20)]
     with Bucket("s3://backups").writing("big", 1) as file:
@@ -93,6 +95,7 @@ def test_an_object_is_sent_in_parts_and_read_bit_by_bit(objects, server):
     assert head["ETag"].endswith('-1"')
 
 
+@pytest.mark.slow
 def test_what_is_not_what_was_sent_goes_and_the_older_ones_stay(state, objects, monkeypatch):
     at(monkeypatch, 1_700_000_000)
     save(state, PLACE, CLUSTER, 1)
@@ -123,6 +126,7 @@ def test_an_object_that_breaks_off_is_not_there(objects):
     assert objects() == []
 
 
+@pytest.mark.slow
 def test_failures_are_sentences_that_name_the_cause(state, monkeypatch):
     with pytest.raises(StorageError, match=r"^s3://nowhere/x: .*NoSuchBucket"):
         save(state, "s3://nowhere/x", CLUSTER, 1)

@@ -215,6 +215,7 @@ def test_a_damaged_log_is_refused_as_such_whatever_the_state_is():
 # --------------------------------------------------------------------------------- all of it at once
 
 
+@pytest.mark.slow
 def test_every_state_and_log_is_either_continued_begun_anew_or_refused():
     """What is opened continues the state, or is behind it and whole: then another state will come."""
     for last in range(6):

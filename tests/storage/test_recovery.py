@@ -284,6 +284,7 @@ def test_newest_header_with_a_flip_is_damage(log):
     assert damage(log).offset == start
 
 
+@pytest.mark.slow
 def test_newest_batch_cut_at_any_byte_is_torn(log):
     start, stop = batches(log)[2]
     for cut in range(start, stop):
@@ -609,6 +610,7 @@ def test_older_segments_may_go_once_a_mark_covers_them(two_segments):
 # ------------------------------------------------------------------------------- any tear, any flip
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     sizes=st.lists(st.integers(0, 1500), min_size=1, max_size=5),
@@ -641,6 +643,7 @@ def test_any_subset_of_the_newest_batchs_sectors_gives_the_state_before_or_after
         left = left.power_loss(lambda sector: False)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(data=st.data())
 def test_any_flipped_bit_in_an_older_batch_is_found(data):

@@ -88,7 +88,7 @@ def test_no_backup_goes_before_the_next_one_is_whole(state, directory, monkeypat
 
 
 def test_what_a_killed_process_has_left_goes_with_the_next_backup(state, directory):
-    ended = subprocess.Popen(["true"])
+    ended = subprocess.Popen(["/bin/sh", "-c", ":"])
     ended.wait()
     parts = [f".{CLUSTER}-{node}-{process}.part" for node in (1, 2) for process in (os.getpid(), ended.pid)]
     parts.append(f".{CLUSTER}-1-{os.getppid()}.part")

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 
 import pytest
 
+from installed import require
+
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.alone,
     pytest.mark.skipif(sys.platform != "linux", reason="LD_PRELOAD"),
-    pytest.mark.skipif(shutil.which("gcc") is None, reason="needs gcc"),
 ]
 
 SYNC_MS = 500
@@ -77,7 +77,7 @@ for work in (write, flush_all, write, copy, state.close):
 def test_the_event_loop_does_not_notice_a_slow_disk(tmp_path):
     source, library = tmp_path / "slow.c", tmp_path / "slow.so"
     source.write_text(SLOW)
-    subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    subprocess.run([require("gcc"), "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, tmp_path / "state", str(SYNC_MS)],
         env={**os.environ, "LD_PRELOAD": str(library)},

@@ -197,6 +197,7 @@ def test_an_overwritten_suffix_is_gone_across_segments(log):
     assert recover(log.memory)[1] == log.entries
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     steps=st.lists(

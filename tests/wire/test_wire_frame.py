@@ -179,6 +179,7 @@ def test_too_many_messages_for_one_frame_go_out_in_several(monkeypatch):
     assert list(map(len, connected().feed(encode_messages(MESSAGES[:8])))) == [2, 2, 2, 2]
 
 
+@pytest.mark.slow
 def test_the_largest_entry_fits_into_a_frame():
     payload = bytes(64 * 1024 * 1024)
     entry = encode_entry(5, 100, 0, EntryKind.COMMANDS, payload)

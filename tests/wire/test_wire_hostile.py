@@ -210,6 +210,7 @@ def test_random_values_in_well_formed_messages_raise_nothing_but_protocol_errors
     assert accepted > 100
 
 
+@pytest.mark.slow
 def test_random_bytes_raise_nothing_but_protocol_errors():
     numbers = random.Random(39)
     for _ in range(2_000):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hiredis
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -41,6 +42,7 @@ anything = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(argvs=st.lists(anything, min_size=1, max_size=5), resp3=st.booleans())
 def test_every_argv_gets_exactly_one_reply(client, node, argvs, resp3):
@@ -56,6 +58,7 @@ def test_every_argv_gets_exactly_one_reply(client, node, argvs, resp3):
     assert len(client.name) <= 1024
 
 
+@pytest.mark.slow
 def test_commands_of_the_largest_size_are_answered(client, node):
     huge = b"x" * 8_000_000
     for name in HANDLERS:

@@ -3,7 +3,7 @@
 import pytest
 
 
-@pytest.fixture(params=(1, 2, 3))
+@pytest.fixture(params=(1, pytest.param(2, marks=pytest.mark.long), pytest.param(3, marks=pytest.mark.long)))
 def seed(request) -> int:
     """Every scenario runs with several seeds: other delays, other election time-outs, other victims."""
     return request.param

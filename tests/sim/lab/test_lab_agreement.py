@@ -4,6 +4,8 @@
 that it was done.
 """
 
+import pytest
+
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import ELECTION_MS, LabCluster
 
@@ -140,6 +142,7 @@ def test_rejoin_of_a_leader_with_entries_that_no_other_server_has(seed):
         lab.one(3)
 
 
+@pytest.mark.slow
 def test_backup_over_many_wrong_entries_is_fast(seed):
     """Backup: 50 wrong entries twice, 50 right ones twice; agreement after each within the testers' 10 s."""
     with LabCluster(5, seed=seed) as lab:

@@ -1,5 +1,7 @@
 """The course's scenarios of leader election (Raft, part A), with their numbers, in simulated time."""
 
+import pytest
+
 from sim.lab.cluster import ELECTION_MS, LabCluster
 
 
@@ -40,6 +42,7 @@ def test_re_election_when_the_leader_is_cut_off_and_none_without_a_quorum(seed):
         lab.check_one_leader()
 
 
+@pytest.mark.slow
 def test_many_elections_with_three_of_seven_servers_cut_off(seed):
     """ManyElections: 9 rounds, always a leader among those that are left."""
     with LabCluster(7, seed=seed) as lab:

@@ -18,11 +18,13 @@ SPEED_MS = 1_000 * 100 / 3
 """1,000 operations, three per heartbeat of 100 ms."""
 
 
+@pytest.mark.slow
 def test_basic_one_client(seed):
     """Basic."""
     run_generic(seed, 1, 5, 903)
 
 
+@pytest.mark.slow
 def test_speed_a_thousand_appends_in_a_row(seed):
     """Speed: at most 33.3 ms for an append, one after the other; all in order.
 
@@ -46,6 +48,7 @@ def test_concurrent_many_clients(seed):
     run_generic(seed, 5, 5, 1_160)
 
 
+@pytest.mark.slow
 def test_unreliable_many_clients_on_a_lossy_network(seed):
     """Unreliable."""
     run_generic(seed, 5, 5, LOSSY, unreliable=True)

@@ -48,6 +48,7 @@ def test_snapshot_rpc_a_server_that_was_cut_off_needs_the_state(seed):
             assert Clerk(lab).do(Action.GET, key).reply == value
 
 
+@pytest.mark.slow
 def test_snapshot_size_of_one_key_is_small(seed):
     """SnapshotSize: 400 puts and reads of one key leave a short log and a state of at most 500 bytes."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:
@@ -60,6 +61,7 @@ def test_snapshot_size_of_one_key_is_small(seed):
         assert all(0 < lab.state_bytes(node) <= STATE_BYTES_MAX for node in lab.servers)
 
 
+@pytest.mark.slow
 def test_speed_a_thousand_appends_in_a_row_with_snapshots(seed):
     """Speed: at most 33.3 ms for an append, one after the other, though the log is let go all the time."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:

@@ -36,6 +36,7 @@ def test_persist_1_all_then_the_leader_then_a_follower_restart(seed):
         lab.one(3)
 
 
+@pytest.mark.slow
 def test_persist_2_parts_of_the_cluster_crash_in_turn(seed):
     """Persist2: 5 rounds in which three of five go on with what two others left behind; 16 commits."""
     with LabCluster(5, seed=seed) as lab:
@@ -157,6 +158,7 @@ def test_figure_8_leaders_crash_after_every_command(seed):
         assert any(call.fate is Fate.DONE for call in calls)
 
 
+@pytest.mark.slow
 def test_unreliable_agree(seed):
     """UnreliableAgree: 49 times four commands at any servers and one at the leader; 246 commits on all."""
     with LabCluster(5, unreliable=True, seed=seed) as lab:

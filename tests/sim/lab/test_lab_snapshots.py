@@ -5,6 +5,8 @@ by itself, as the log grows (`LOG_BYTES_MAX`), and what is watched are the files
 long enough for ten of them to fill about a log, so that here, too, each round brings about one snapshot.
 """
 
+import pytest
+
 from sim.lab.cluster import AGREEMENT_MS, ELECTION_MS, LabCluster
 
 ITERATIONS = 30
@@ -22,6 +24,7 @@ def burst(lab: LabCluster) -> int:
     return INTERVAL // 2 + lab.rng.randrange(INTERVAL)
 
 
+@pytest.mark.slow
 def test_snapshot_basic_no_server_that_keeps_up_is_sent_a_state(seed):
     """SnapshotBasic: 30 times 5 to 14 commands and one; the log is let go and no state travels."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:
@@ -68,26 +71,31 @@ def run_snapshots(seed: int, *, unreliable: bool = False, crash: bool = False) -
         assert lab.installs >= ITERATIONS // 3
 
 
+@pytest.mark.slow
 def test_snapshot_install_by_a_server_that_was_cut_off(seed):
     """SnapshotInstall."""
     run_snapshots(seed)
 
 
+@pytest.mark.slow
 def test_snapshot_install_unreliable(seed):
     """SnapshotInstallUnreliable."""
     run_snapshots(seed, unreliable=True)
 
 
+@pytest.mark.slow
 def test_snapshot_install_crash(seed):
     """SnapshotInstallCrash."""
     run_snapshots(seed, crash=True)
 
 
+@pytest.mark.slow
 def test_snapshot_install_crash_unreliable(seed):
     """SnapshotInstallUnCrash."""
     run_snapshots(seed, crash=True, unreliable=True)
 
 
+@pytest.mark.slow
 def test_snapshot_all_crash(seed):
     """SnapshotAllCrash: 5 rounds of 5 to 14 commands and a crash of all; indexes never go back."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:
