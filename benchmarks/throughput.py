@@ -239,9 +239,7 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     )
     parser.add_argument("--only", default="", help="only cells whose name holds this, such as 'SET 64'")
     parser.add_argument("--no-spread", action="store_true", help="clients at our leader only")
-    parser.add_argument(
-        "--plain", metavar="PYTHON", help="also the package that this Python has, not compiled"
-    )
+    parser.add_argument("--plain", metavar="PYTHON", help="also the plain package of this Python")
     for name in ("ours", "etcd", "redis"):
         parser.add_argument(f"--skip-{name}", action="store_true", help=f"leave {name} out")
     parser.add_argument(

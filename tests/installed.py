@@ -9,6 +9,7 @@ from __future__ import annotations
 import importlib.util
 import os
 import shutil
+import sys
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -59,7 +60,7 @@ def require(name: str) -> str:
 
 def require_package(name: str) -> None:
     """Skip the test unless a Python package of the extra `dev` is installed."""
-    if importlib.util.find_spec(name) is None:
+    if name not in sys.modules and importlib.util.find_spec(name) is None:
         lacks(f"the Python package {name} (make setup-all)")
 
 

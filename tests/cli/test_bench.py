@@ -182,6 +182,7 @@ def test_what_is_never_answered_is_an_error_and_the_measurement_ends(run, server
     assert (facts["operations"], facts["errors"]) == (0, {"unanswered": 4})
 
 
+@pytest.mark.long
 def test_a_server_that_speaks_something_else_is_a_sentence(run, server):
     server.acts = (serve, say(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
     status, _, err = run(server.server, "--operation", "set")
@@ -189,6 +190,7 @@ def test_a_server_that_speaks_something_else_is_a_sentence(run, server):
     assert err.startswith(f"balsadb: {server.server}: a reply begins with b'HTTP/1.1")
 
 
+@pytest.mark.long
 def test_a_server_that_says_more_than_it_was_asked_is_a_sentence(run, server):
     server.acts = (serve, say(b"+OK\r\n+OK\r\n"))
     assert "more replies than there were commands" in run(server.server, "--operation", "set")[2]
@@ -242,6 +244,7 @@ def stand_still_once(seconds, after):
     return act
 
 
+@pytest.mark.long
 def test_at_a_fixed_rate_that_many_operations_are_begun(server):
     _, out, _ = finish(
         begin(server.server, "--operation", "set", "--rate", "100", "--seconds", "1", "--json")

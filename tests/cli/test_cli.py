@@ -14,7 +14,7 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.errors import UsageError
 from balsadb.kv.table import lookup
-from balsadb.version import __version__
+from balsadb.version import __version__, is_compiled
 
 NO_SERVER = "127.0.0.1:1"  # a port at which nothing listens
 
@@ -42,7 +42,7 @@ def run(capsysbinary, monkeypatch):
 
 
 def test_version(run):
-    assert run("--version") == (0, f"balsadb {__version__}\n", "")
+    assert run("--version") == (0, f"balsadb {__version__}{' (compiled)' * is_compiled()}\n", "")
 
 
 COMMANDS = ["demo", "serve", "get", "put", "append", "del", "status", "doctor", "digest"]

@@ -14,12 +14,13 @@ from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from installed import require_package
 
+pytestmark = pytest.mark.long
+
 WORKERS = 4
 REQUESTS = 250
 INCREMENTS = 40
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 @pytest.mark.parametrize("kind", [["sync"], ["gthread", "--threads", "4"]], ids=lambda kind: kind[0])

@@ -11,6 +11,8 @@ import pytest
 from balsadb.testing import LocalCluster
 from operations_page import Block, read
 
+pytestmark = pytest.mark.long
+
 DOCS = Path(__file__).parents[2] / "docs"
 PROGRAMS = [
     "\n".join(block.lines)
@@ -21,7 +23,6 @@ PROGRAMS = [
 SERVERS = "127.0.0.1:7001-7003"
 
 
-@pytest.mark.slow
 def test_the_programs_of_the_page():
     assert len(PROGRAMS) >= 3
     with LocalCluster(1) as cluster:

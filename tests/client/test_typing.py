@@ -11,6 +11,8 @@ import pytest
 
 from installed import require_package
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 PROGRAM = """
 from collections.abc import AsyncIterator, Awaitable, Iterator
@@ -41,7 +43,6 @@ async def use(clerk: Clerk[str], plain: BlockingClerk) -> None:
 """
 
 
-@pytest.mark.slow
 def test_results_and_arguments_have_their_types(tmp_path):
     require_package("mypy")
     file = tmp_path / "program.py"

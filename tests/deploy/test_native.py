@@ -18,6 +18,7 @@ import pytest
 import balsadb
 from balsadb.version import is_compiled
 from installed import require_package
+from tiers import few
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src"
@@ -119,7 +120,7 @@ def test_what_was_set_to_none_is_not_read_in_the_same_function(name):
 
 @pytest.mark.slow
 @pytest.mark.skipif(not is_compiled(), reason="the sources are what is installed")
-@pytest.mark.parametrize("seed", [1, 2, 5, 7])  # clusters in which much happens
+@pytest.mark.parametrize("seed", few([1, 2, 5, 7], 2))  # clusters in which much happens
 def test_the_installed_package_does_the_same_as_the_sources_event_by_event(seed):
     """Nodes of one cluster may be compiled or not, and must come to the same state."""
 

@@ -19,7 +19,7 @@ import pytest
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from balsadb.version import __version__
-from installed import require, unpack
+from installed import require, require_package, unpack
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src/balsadb"
@@ -225,6 +225,7 @@ COMPILED = pytest.param(True, id="compiled", marks=[pytest.mark.long, pytest.mar
 def test_an_installed_package_serves_imports_a_file_and_makes_a_backup(source, native, request, tmp_path):
     if native:
         require("gcc")
+        require_package("mypyc")
     if source != "wheel":
         what = repository() if source == "git" else request.getfixturevalue("sdist")
         programs = install(what, tmp_path / "venv", native)

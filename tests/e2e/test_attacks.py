@@ -16,7 +16,7 @@ from balsadb.storage.meta import decode_meta
 from balsadb.testing import LocalCluster
 from e2e.load import Connection, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SLOWEST_SECONDS = 2.0
 """For one command beside a flood; it takes 30 ms on a machine that has nothing else to do."""

@@ -7,6 +7,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 import s3_server
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
@@ -107,6 +109,7 @@ def test_everything_acknowledged_before_a_backup_is_in_the_cluster_restored_from
     assert set(read_everywhere(cluster.servers, b"new")) == {b"2"}
 
 
+@pytest.mark.long
 def test_neither_an_empty_node_nor_one_of_the_old_cluster_gets_among_restored_ones(cluster, tmp_path):
     cluster.wait_leader()
     first, *others = cluster.nodes.values()
@@ -139,6 +142,7 @@ def test_neither_an_empty_node_nor_one_of_the_old_cluster_gets_among_restored_on
     assert set(read_everywhere(cluster.servers, b"k")) == {b"v"}
 
 
+@pytest.mark.long
 def test_a_backup_is_one_state_and_not_a_blend_of_several(cluster, tmp_path):
     """Every transaction writes the same number to many keys; a backup shows one number."""
     cluster.wait_leader()
@@ -170,6 +174,7 @@ def test_a_backup_is_one_state_and_not_a_blend_of_several(cluster, tmp_path):
     assert len(values) == 1
 
 
+@pytest.mark.long
 def test_a_backup_goes_into_a_bucket_as_into_a_file(tmp_path, monkeypatch):
     with s3_server.serving() as variables, LocalCluster(nodes=1) as cluster:
         for name, value in variables.items():
@@ -198,6 +203,7 @@ def test_a_node_without_a_majority_gives_no_backup(cluster, tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 def test_a_node_that_is_looked_at_does_not_notice(cluster):
     cluster.wait_leader()
     node, *_ = cluster.nodes.values()

@@ -5,7 +5,11 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from balsadb import BlockingClerk
+
+pytestmark = pytest.mark.long
 
 BENCH = [sys.executable, "-m", "balsadb", "bench", "--keys", "500"]
 

@@ -18,6 +18,8 @@ import redis.asyncio
 
 from balsadb import Clerk, ClerkOptions
 
+pytestmark = pytest.mark.long
+
 KILLS = int(os.environ.get("BALSADB_CONSUMER_KILLS", "2"))
 PRODUCERS, CONSUMERS = (20, 17) if KILLS >= 50 else (3, 3)
 """In all, and at each node; each with a Clerk of its own."""

@@ -14,6 +14,8 @@ from e2e.load import call
 from e2e.test_doctor import until
 from real_redis import free_port
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("more_starts", [0, 5])
 def test_a_copy_of_a_node_is_sent_away_and_does_not_disturb_the_cluster(cluster, tmp_path, more_starts):

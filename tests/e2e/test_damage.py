@@ -25,6 +25,8 @@ from e2e.load import call, wait_until
 from e2e.shared_load import SharedLoad
 from storage.damage import damage
 
+pytestmark = pytest.mark.long
+
 DAMAGES = int(os.environ.get("BALSADB_DAMAGES", "30"))
 SEED = int(os.environ.get("BALSADB_DAMAGE_SEED", "1"))
 SETTINGS = {

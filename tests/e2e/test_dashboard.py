@@ -12,6 +12,8 @@ import pytest
 from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
 
+pytestmark = pytest.mark.long
+
 
 def status_of(node) -> dict:
     with urllib.request.urlopen(f"http://{node.http_address}/status", timeout=5) as answer:

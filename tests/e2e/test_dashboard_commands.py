@@ -186,6 +186,7 @@ def test_commands_are_completed_and_run(enter, client):
     expect(line).to_have_value("KEYS *")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_the_views_are_for_all_people_and_fit_a_phone(enter, client, scheme):
     from axe_playwright_python.sync_playwright import Axe

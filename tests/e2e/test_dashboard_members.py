@@ -10,6 +10,8 @@ from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import PASSWORD, go
 from e2e.test_membership import status_of, voters, wait_until
 
+pytestmark = pytest.mark.long
+
 
 def submit(page, change: str, agree: bool = True) -> str:
     """Press the form's button, answer the question, and return it."""

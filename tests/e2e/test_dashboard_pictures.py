@@ -17,6 +17,8 @@ import redis
 
 from e2e.browser import SOON_MS, expect
 
+pytestmark = pytest.mark.long
+
 DESKTOP = {"viewport": {"width": 1280, "height": 720}}
 PHONE = {"viewport": {"width": 375, "height": 667}, "is_mobile": True, "has_touch": True}
 DARK = DESKTOP | {"color_scheme": "dark"}

@@ -151,6 +151,7 @@ def test_a_leader_without_a_majority_acknowledges_and_reads_nothing(cuttable):
         connection.close()
 
 
+@pytest.mark.long
 def test_a_single_cut_link_does_not_disturb_the_cluster(cuttable):
     cluster, links = cuttable
     leader = cluster.wait_leader()
@@ -170,6 +171,7 @@ def test_a_single_cut_link_does_not_disturb_the_cluster(cuttable):
     judge(appenders, cluster, exact=True)
 
 
+@pytest.mark.long
 def test_what_came_during_a_pause_of_the_process_has_its_time_after_it():
     """The clock of the last turn is that of before the pause; by it the request would be overdue at once."""
     with (
@@ -184,6 +186,7 @@ def test_what_came_during_a_pause_of_the_process_has_its_time_after_it():
             assert connection.recv(1000) == b"+OK\r\n"
 
 
+@pytest.mark.long
 def test_a_killed_node_is_closed_to_new_connections_before_it_drops_the_old_ones(tmp_path):
     """Else clients that connect again at once are accepted by a process that is no more."""
     again: list[str] = []

@@ -7,6 +7,7 @@ import os
 import time
 import urllib.request
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from balsadb import BlockingClerk
@@ -104,6 +105,7 @@ def test_what_is_written_shows_on_every_node(cluster):
     until(lambda: samples(leading)["balsadb_member_lag_entries"] == 0, "the followers have everything")
 
 
+@pytest.mark.long
 def test_a_state_on_its_way_to_a_new_node_is_counted():
     with LocalCluster(nodes=3, settings={"snapshot-log-bytes": "4MiB"}) as cluster:
         leader = cluster.wait_leader()

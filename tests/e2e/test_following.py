@@ -92,6 +92,7 @@ async def play(cluster) -> None:
     assert len({count for _, count in seen}) == 1, "all have seen the same"
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120 + 30 * KILLS)
 def test_what_clerks_saw_while_leaders_were_killed_makes_the_whole_database(cluster):
     cluster.wait_ready()

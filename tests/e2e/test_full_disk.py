@@ -25,7 +25,7 @@ FULL_BYTES = 256 * KIB
 """No byte of any file behind this can be written any more; the log gets there soon."""
 VALUE = os.urandom(16 * KIB)
 
-pytestmark = pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")]
 
 
 @pytest.fixture

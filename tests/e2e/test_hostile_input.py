@@ -148,6 +148,7 @@ def test_nonsense_on_the_peer_port_is_closed(shared_cluster, data):
 FEW_FILES = ("sh", "-c", 'ulimit -n 512; exec "$0" "$@"', sys.executable, "-P", "-m", "balsadb", "serve")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("port", ["client_address", "peer_address", "http_address"])
 def test_idle_connections_leave_the_node_enough_open_files(port):
     """A node that can't open the next file of its log has to stop."""

@@ -128,6 +128,7 @@ def test_large_collections_are_copied_and_compared_in_slices(cluster, old, new, 
         assert copying.is_same(old.dump(key), new.dump(key)), key
 
 
+@pytest.mark.long
 def test_clients_go_on_meanwhile(cluster, old, new):
     """A client writes until the import is done with its first comparison, and nothing of it is missing."""
     fill(old, 50)
@@ -467,6 +468,7 @@ def test_a_right_that_is_missing_is_named(cluster, old, new, tmp_path, rights):
     assert not list(tmp_path.glob("out.*"))
 
 
+@pytest.mark.long
 def test_a_user_without_channels_hears_at_once_that_changes_are_not_followed(cluster, old):
     source = Source(url_without(old, "resetchannels"))
     began = time.monotonic()

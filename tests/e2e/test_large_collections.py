@@ -18,6 +18,8 @@ from e2e.load import Connection, call
 from e2e.test_backup import backup, put_away, succeed
 from e2e.test_snapshots import compacted_beyond, facts, follower_of, overwrite
 
+pytestmark = pytest.mark.long
+
 ELEMENTS = int(os.environ.get("BALSADB_ELEMENTS", "5000"))
 FEW = 10
 AT_ONCE = 1_000

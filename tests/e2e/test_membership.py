@@ -232,6 +232,7 @@ def test_the_remedy_that_a_damaged_node_names_repairs_the_cluster(cluster):
     assert "DIFFERENT" not in balsadb(cluster, "digest")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_a_rolling_restart_under_load_costs_no_client_an_error(cluster):
     import threading

@@ -19,7 +19,10 @@ from balsadb.testing import LocalCluster
 from e2e import named_server
 from installed import lacks
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only there is all of 127.0.0.0/8 at hand")
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif(sys.platform != "linux", reason="only there is all of 127.0.0.0/8 at hand"),
+]
 
 
 class Machines:

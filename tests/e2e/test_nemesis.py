@@ -15,6 +15,8 @@ from e2e import mutant_server
 from e2e.link_proxy import cluster_behind_proxies
 from e2e.nemesis import FAULTS, SETTINGS, Nemesis
 
+pytestmark = pytest.mark.long
+
 ROUNDS = int(os.environ.get("BALSADB_NEMESIS_ROUNDS", "5"))
 SEEDS = [int(os.environ["BALSADB_NEMESIS_SEED"])] if "BALSADB_NEMESIS_SEED" in os.environ else [1, 2]
 
@@ -40,6 +42,7 @@ BUGS = {
 """Bugs on purpose, with the fault that brings them to light and what is then found."""
 
 
+@pytest.mark.patches
 @pytest.mark.timeout(150)
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_bug_on_purpose_is_found(bug, tmp_path):

@@ -20,6 +20,8 @@ from e2e.network import Namespace, Network
 from installed import require
 from operations_page import PAGE, Step, settings, steps
 
+pytestmark = pytest.mark.long
+
 TEXT = PAGE.read_text()
 DESK = "desk"
 """Where commands are typed that name no machine."""

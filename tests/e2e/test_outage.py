@@ -8,6 +8,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 ALONE = ("unshare", "--map-root-user", "--net")
 """Starts a program as root of its own network, without any right on this machine's."""
 

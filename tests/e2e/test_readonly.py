@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from balsadb.testing import _raft_facts
 from e2e.load import Connection
+
+pytestmark = pytest.mark.long
 
 
 def staleness(address: str) -> tuple[int, int]:

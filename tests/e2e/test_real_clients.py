@@ -207,6 +207,7 @@ def test_redis_benchmark(shared_cluster):
     assert rows == {"PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "MSET (10 keys)"}, done.stdout
 
 
+@pytest.mark.long
 @pytest.mark.timeout(150)
 def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
     """Hashes, lists, sets, sorted sets, streams and messages, in RESP2 and RESP3."""

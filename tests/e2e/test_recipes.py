@@ -25,6 +25,8 @@ import pytest
 
 from balsadb import BlockingClerk
 
+pytestmark = pytest.mark.long
+
 ACQUISITIONS = int(os.environ.get("BALSADB_LOCK_ACQUISITIONS", "100"))
 LOCKS = int(os.environ.get("BALSADB_LOCKS", "4"))
 TASKS = int(os.environ.get("BALSADB_LOCK_TASKS", "2"))

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 BENCHMARK = Path(__file__).parents[2] / "benchmarks" / "restarts.py"
 PAUSE_MS_MAX = 3_000
 """Far more than it takes: this test says that no client hangs, and the benchmark how short it is."""

@@ -14,6 +14,8 @@ from balsadb.testing import LocalCluster
 from e2e.load import wait_until
 from e2e.test_backup import balsadb, read_types, succeed, write_types
 
+pytestmark = pytest.mark.long
+
 
 def content(directory):
     return {path: path.is_file() and path.read_bytes() for path in [directory, *directory.rglob("*")]}

@@ -74,6 +74,7 @@ def redis_cli(address: str, directory, *words: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, timeout=20, check=True).stdout.strip()
 
 
+@pytest.mark.long
 def test_the_leaders_death_costs_nothing_and_a_follower_that_lost_everything_is_sent_the_state(cluster):
     """Every connection is made anew in between: messages and transfers, in both roles."""
     with BlockingClerk(cluster.servers, tls=cluster.tls) as clerk:
@@ -198,6 +199,7 @@ def test_data_directories_are_the_owners_alone(secured):
                     assert not stat.S_IMODE(os.stat(where).st_mode) & 0o077, where
 
 
+@pytest.mark.long
 def test_a_node_joins_by_tls_and_a_removed_one_is_refused_whatever_it_shows(certificates, tmp_path):
     directory = shutil.copytree(certificates, tmp_path / "files")
     sign(directory, "peer-4", "URI:balsadb://node/4")
@@ -260,6 +262,7 @@ def test_new_certificates_are_taken_up_by_a_running_cluster(certificates, tmp_pa
 PLAIN = ["put k v", "status", "doctor", "transfer"]
 
 
+@pytest.mark.long
 def test_a_command_without_the_flags_for_tls_hears_that_they_are_missing(certificates, tmp_path):
     settings = keys_of(server_settings(certificates))
     with LocalCluster(1, settings=settings, tls=client_tls(certificates)) as cluster:

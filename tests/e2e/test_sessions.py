@@ -5,10 +5,13 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+import pytest
 import redis
 
 from balsadb.address import parse_address
 from balsadb.testing import LocalCluster, LocalNode
+
+pytestmark = pytest.mark.long
 
 SESSIONS = 100_000
 AT_A_TIME = 5_000

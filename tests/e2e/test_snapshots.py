@@ -220,6 +220,7 @@ def whole(cluster) -> None:
         assert set(read_everywhere(cluster.servers, b"kept-%d" % key)) == {random_bytes(key)}
 
 
+@pytest.mark.long
 def test_a_follower_that_is_killed_while_it_receives_gets_the_rest_later(cluster):
     away = away_too_long(cluster)
     cluster.start(away.id)
@@ -231,6 +232,7 @@ def test_a_follower_that_is_killed_while_it_receives_gets_the_rest_later(cluster
     whole(cluster)
 
 
+@pytest.mark.long
 def test_a_leader_that_is_killed_while_it_sends_is_replaced_by_one_that_sends(cluster):
     away = away_too_long(cluster)
     cluster.start(away.id)

@@ -33,6 +33,7 @@ def test_an_emptied_directory_is_refused_and_the_others_go_on(cluster):
             assert call(node, b"APPEND", b"k", b"w") in (2, 3)
 
 
+@pytest.mark.long
 def test_a_node_that_forgot_does_not_complete_a_majority(cluster):
     cluster.wait_leader()
     a, b, c = cluster.nodes.values()
@@ -60,6 +61,7 @@ def test_a_node_that_forgot_does_not_complete_a_majority(cluster):
     )
 
 
+@pytest.mark.long
 def test_a_lone_node_says_that_nothing_was_done(cluster):
     first, *others = cluster.nodes.values()
     cluster.wait_leader()

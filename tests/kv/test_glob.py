@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from time import process_time
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -38,6 +39,7 @@ def test_a_prefix_is_the_text_before_the_first_special_character():
     ]  # fmt: skip
 
 
+@pytest.mark.long
 def test_hostile_patterns_take_no_noticeable_time():
     """Bad input 36."""
     key = b"a" * 10_000

@@ -20,6 +20,7 @@ from balsadb.kv.pages import Page, decode_page
 from balsadb.kv.reply import Reply
 from balsadb.resp.encode import encode_reply
 from kv.test_against_redis import Redis, Upgraded, fits, is_read, redis  # noqa: F401 - a fixture
+from tiers import few
 
 pytestmark = pytest.mark.slow
 
@@ -378,7 +379,7 @@ def compare(redis: Redis, argv: list[bytes], reply: Reply, theirs: Any) -> None:
     assert agree(redis, argv, mine, theirs), (argv, mine, theirs)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
     grammar = GRAMMAR + (FIELD_EXPIRY if redis.version >= (7, 4) else "")
     draw, ours, done = Draw(seed, grammar), Upgraded(), 0
@@ -394,7 +395,7 @@ def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> No
         done += len(commands)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_transactions_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
     """Of all types, and with commands that wait elsewhere."""
     draw, ours = Draw(1000 + seed, GRAMMAR + 8 * WAITING), Upgraded()

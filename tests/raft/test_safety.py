@@ -12,6 +12,7 @@ from raft_cluster import FAST, Cluster, Server
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Options
 from balsadb.raft.types import EntryKind
+from tiers import few
 
 TINY = structs.replace(
     FAST,
@@ -227,7 +228,7 @@ class Chaos:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("block", range(15))
+@pytest.mark.parametrize("block", few(range(15), 4))
 def test_nothing_unsafe_happens_and_the_cluster_recovers(block):
     for seed in range(block * 20, block * 20 + 20):
         chaos = Chaos(seed, TINY if seed % 2 else FAST)

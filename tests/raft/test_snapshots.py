@@ -20,6 +20,7 @@ from balsadb.raft.options import Recovered
 from balsadb.raft.progress import Pace
 from balsadb.raft.ready import Fetch, LogStart
 from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
+from tiers import few
 
 STATE = entries_of([1] * 20)
 """A state that some leader of term 1 sent, as the entries that it includes."""
@@ -701,7 +702,7 @@ class SnapshotChaos(Chaos):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", few(range(4)))
 def test_random_runs_with_snapshots_violate_nothing_and_the_cluster_recovers(block):
     installs = 0
     for seed in range(block * 20, block * 20 + 20):

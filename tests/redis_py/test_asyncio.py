@@ -48,6 +48,7 @@ def test_calls_answer_as_with_redis_py(url, form):
     assert asyncio.run(main()) == [[True, 2, b"2"], [True], [1, b"m"], b"a", None, [b"k"]]
 
 
+@pytest.mark.long
 def test_a_killed_leader_is_a_pause(cluster, url):
     async def main():
         end, done, popped = time.monotonic() + SECONDS, 0, 0

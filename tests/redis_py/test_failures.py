@@ -9,7 +9,7 @@ from failures import Work, kill_leaders
 
 from balsadb.redis import Redis
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 SECONDS = float(os.environ.get("SECONDS", "6"))
 """How long leaders are killed."""

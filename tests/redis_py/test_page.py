@@ -103,6 +103,7 @@ def test_the_first_programs(shell, program):
     assert ends(shell(program=program)) == ""
 
 
+@pytest.mark.long
 def test_celery_does_each_task_once_while_a_leader_is_killed(cluster, shell, tmp_path):
     require_package("celery")
     (tmp_path / "shop.py").write_text((CELERY + TASK).replace(SERVERS, ",".join(cluster.servers)))
@@ -110,6 +111,7 @@ def test_celery_does_each_task_once_while_a_leader_is_killed(cluster, shell, tmp
     kill_leader_when_ready(cluster, shell(program=SELL))
 
 
+@pytest.mark.long
 def test_caches_of_django_go_on_while_a_leader_is_killed(cluster, shell):
     require_package("django_redis")
     kill_leader_when_ready(cluster, shell(program=DJANGO + USE_CACHES))

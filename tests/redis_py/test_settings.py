@@ -101,6 +101,7 @@ def test_errors_can_be_passed_to_another_process():
     assert (type(copy), str(copy)) == (type(caught.value), str(caught.value))
 
 
+@pytest.mark.long
 def test_a_call_ends_when_its_time_is_up():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         host, port = silent.getsockname()

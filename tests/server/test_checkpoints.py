@@ -254,7 +254,7 @@ def test_stopping_finishes_the_write_under_way_and_begins_no_other(tmp_path):
     writing(tmp_path, act)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_checkpoint_waits_until_what_was_flushed_has_left_memory(tmp_path, monkeypatch):
     """After a FLUSHALL of three million keys no client got an answer for seconds."""
     monkeypatch.setattr(delta, "SLICE_KEYS", 2)

@@ -52,6 +52,7 @@ class Wal:
     end_due = False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("new_loop", LOOPS)
 def test_after_a_pause_of_the_process_buffered_messages_come_before_a_single_tick(new_loop):
     replica = Replica()

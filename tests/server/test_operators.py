@@ -65,6 +65,7 @@ def test_which_users_may_monitor_and_what_they_see(tmp_path, monkeypatch):
     asyncio.run(run())
 
 
+@pytest.mark.patches
 @pytest.mark.slow
 def test_a_monitor_that_does_not_read_is_closed_and_holds_up_no_other_client():
     rig = Rig()

@@ -36,7 +36,7 @@ def cut_off(connection: socket.socket) -> None:
     connection.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="other systems have no such filters")
 def test_a_silent_client_outlives_lost_probes_and_one_that_is_gone_does_not(monkeypatch):
     monkeypatch.setattr(sockets, "KEEPALIVE_PROBES", 4)

@@ -119,7 +119,7 @@ def test_there_are_many_points_and_each_says_what_must_hold():
     assert all(WHAT_MUST_HOLD.values())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_crash_at_every_step_recovers():
     wanted = targets()

@@ -71,7 +71,7 @@ def test_the_bound_is_never_smaller_than_the_truth():
     assert sum(world.behind for world in worlds) > 100, "else nothing was tried"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)  # it computes all the time, and some machines take three times as long as others
 def test_the_bound_is_never_smaller_than_the_truth_in_many_worlds():
     for seed in range(100, 140):

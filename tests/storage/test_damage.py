@@ -242,7 +242,7 @@ def run(
     return counts
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_damaged_node_refuses_or_has_all_that_it_acknowledged(lives, tmp_path):
     counts = run(lives, tmp_path, DAMAGES, seed=1)

@@ -20,7 +20,7 @@ from storage import crashing
 from storage.crash_points import WHAT_MUST_HOLD, WHAT_MUST_HOLD_ON_A_REAL_DISK
 from storage.history import CLUSTER, LENGTH, LOG, entry
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 POINTS = (
     "first META: write",

@@ -366,7 +366,7 @@ def judge_what_is_left(node, first):
     return recovered
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("first", ["start", "again"])
 def test_a_disk_that_fails_at_any_step_leaves_the_old_node_or_the_recovered_one(tmp_path, first):
     counting = StepFiles(0, fail)
@@ -394,7 +394,7 @@ recover(Path(sys.argv[1]), StepFiles(int(sys.argv[2]), die))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(400)
 def test_a_process_that_is_killed_at_any_step_leaves_the_old_node_or_the_recovered_one(tmp_path):
     counting = StepFiles(0, fail)

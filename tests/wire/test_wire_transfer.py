@@ -53,6 +53,7 @@ def decoder() -> FrameDecoder:
     return made
 
 
+@pytest.mark.slow
 @given(st.lists(FRAMES, min_size=1, max_size=4), st.integers(1, 60))
 def test_what_is_sent_arrives_in_whatever_pieces(frames, size):
     stream = b"".join(encode_transfer(frame) for frame in frames)

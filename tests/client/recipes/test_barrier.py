@@ -11,6 +11,7 @@ import pytest
 from balsadb import Clerk, UsageError
 
 
+@pytest.mark.long
 def test_all_go_on_together_again_and_again(clerk, other):
     with ThreadPoolExecutor() as threads:
         for _ in range(5):
@@ -32,6 +33,7 @@ def test_one_that_gives_up_counts_no_more(clerk):
         clerk.barrier("b", 0)
 
 
+@pytest.mark.long
 def test_one_that_was_cancelled_or_has_died_counts_no_more(servers):
     async def run():
         async with Clerk(servers) as clerk, Clerk(servers) as dying:

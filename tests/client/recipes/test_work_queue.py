@@ -33,6 +33,7 @@ def test_many_jobs(clerk):
     assert [int(queue.get().value) for _ in range(5)] == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.long
 def test_a_consumer_waits_for_the_next_job(clerk, other):
     with ThreadPoolExecutor() as threads:
         jobs = [threads.submit(c.queue("q").get, 10) for c in (clerk, other)]
@@ -43,6 +44,7 @@ def test_a_consumer_waits_for_the_next_job(clerk, other):
         assert time.monotonic() - begin < 1
 
 
+@pytest.mark.long
 def test_a_job_that_is_not_acknowledged_comes_again_and_then_among_the_dead_letters(clerk, other):
     queue = clerk.queue("q", visibility=0.3, attempts=2)
     queue.put("poison")
@@ -63,6 +65,7 @@ def test_a_job_that_is_not_acknowledged_comes_again_and_then_among_the_dead_lett
     assert clerk.queue("graves").get(timeout=0).value == b"x"
 
 
+@pytest.mark.long
 def test_a_job_can_be_kept_given_back_and_put_off(clerk):
     queue = clerk.queue("q", visibility=0.3)
     queue.put("a")
@@ -82,6 +85,7 @@ def test_a_job_can_be_kept_given_back_and_put_off(clerk):
     assert time.monotonic() - begin > 0.2
 
 
+@pytest.mark.long
 def test_a_job_may_take_longer_than_it_is_hidden(clerk, other):
     queue = clerk.queue("q", visibility=0.4)
     queue.put("long")
@@ -90,6 +94,7 @@ def test_a_job_may_take_longer_than_it_is_hidden(clerk, other):
     assert queue.qsize() == 0
 
 
+@pytest.mark.long
 def test_a_job_whose_handling_fails_is_not_acknowledged(clerk):
     queue = clerk.queue("q", visibility=0.2)
     queue.put("a")
@@ -103,6 +108,7 @@ def test_a_job_whose_handling_fails_is_not_acknowledged(clerk):
     assert queue.get(timeout=3).attempt == 2
 
 
+@pytest.mark.long
 def test_with_asyncio_and_consumers_that_are_cancelled(servers):
     async def run():
         async with Clerk(servers, decode_responses=True) as clerk, Clerk(servers) as other:

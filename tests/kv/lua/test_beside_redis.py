@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.resp.decode import encode_command
+from tiers import few
 
 from .programs import several
 from .scripts import answer
@@ -22,7 +23,7 @@ MARK = b"$12\r\nend-of-reply\r\n"
 FIRST = int(os.environ.get("BALSADB_FIRST_PROGRAM", "0"))
 PROGRAMS = int(os.environ.get("BALSADB_PROGRAMS", "20000"))
 """Each takes some three milliseconds."""
-PARTS = 4
+PARTS = 10
 TOO_LONG = {100_593}
 """Of the first 200,000, those that take more steps than a script has."""
 AT_ONCE = 50
@@ -108,7 +109,7 @@ def different(redis: Redis, seeds: range) -> Iterator[int]:
 
 
 @pytest.mark.timeout(max(600, PROGRAMS // 10))
-@pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.parametrize("part", few(range(PARTS)))
 def test_random_programs_get_the_replies_of_redis(redis, part):
     size = PROGRAMS // PARTS
     for start in range(FIRST + part * size, FIRST + (part + 1) * size, AT_ONCE):

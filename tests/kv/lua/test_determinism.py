@@ -44,7 +44,7 @@ def digest(hash_seed: str) -> str:
     return done.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_replies_and_steps_are_the_same_under_every_hash_seed():
     """With few steps most programs end somewhere in the middle: at the same place, or the digest differs."""
     assert digest("0") == digest("1") == digest("4711")

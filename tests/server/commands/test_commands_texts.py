@@ -81,6 +81,7 @@ def test_any_pattern_has_an_answer(pattern, text):
         assert answer is (pattern == text)
 
 
+@pytest.mark.long
 def test_a_pattern_made_to_be_slow_is_quick():
     start = time.process_time()
     assert not matches(b"*a" * (PATTERN_BYTES_MAX // 2), b"a" * 30 + b"b")

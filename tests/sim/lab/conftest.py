@@ -2,8 +2,10 @@
 
 import pytest
 
+from tiers import few
 
-@pytest.fixture(params=(1, pytest.param(2, marks=pytest.mark.long), pytest.param(3, marks=pytest.mark.long)))
+
+@pytest.fixture(params=few((1, 2, 3)))
 def seed(request) -> int:
     """Every scenario runs with several seeds: other delays, other election time-outs, other victims."""
     return request.param

@@ -18,7 +18,7 @@ SPEED_MS = 1_000 * 100 / 3
 """1,000 operations, three per heartbeat of 100 ms."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_basic_one_client(seed):
     """Basic."""
     run_generic(seed, 1, 5, 903)
@@ -42,7 +42,7 @@ def test_speed_a_thousand_appends_in_a_row(seed):
         assert clerk.do(Action.GET, b"speed").reply == expected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_concurrent_many_clients(seed):
     """Concurrent."""
     run_generic(seed, 5, 5, 1_160)
@@ -115,43 +115,43 @@ def test_one_partition_only_the_majority_serves(seed):
         assert Clerk(lab).do(Action.GET, key).reply == b"15"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_many_partitions_one_client(seed):
     """ManyPartitionsOneClient."""
     run_generic(seed, 1, 5, 765, partitions=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_many_partitions_many_clients(seed):
     """ManyPartitionsManyClients."""
     run_generic(seed, 5, 5, 974, partitions=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_persist_one_client(seed):
     """PersistOneClient."""
     run_generic(seed, 1, 5, 908, crash=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_persist_concurrent(seed):
     """PersistConcurrent."""
     run_generic(seed, 5, 5, 1_033, crash=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_persist_concurrent_unreliable(seed):
     """PersistConcurrentUnreliable."""
     run_generic(seed, 5, 5, LOSSY, crash=True, unreliable=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_persist_partition(seed):
     """PersistPartition."""
     run_generic(seed, 5, 5, 1_060, crash=True, partitions=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_persist_partition_unreliable(seed):
     """PersistPartitionUnreliable."""
     run_generic(seed, 5, 5, LOSSY, crash=True, partitions=True, unreliable=True)

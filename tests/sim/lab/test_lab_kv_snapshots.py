@@ -61,7 +61,7 @@ def test_snapshot_size_of_one_key_is_small(seed):
         assert all(0 < lab.state_bytes(node) <= STATE_BYTES_MAX for node in lab.servers)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_speed_a_thousand_appends_in_a_row_with_snapshots(seed):
     """Speed: at most 33.3 ms for an append, one after the other, though the log is let go all the time."""
     with LabCluster(3, snapshots=True, seed=seed) as lab:
@@ -75,13 +75,13 @@ def test_speed_a_thousand_appends_in_a_row_with_snapshots(seed):
         lab.check_log_bytes()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_snapshot_recover_one_client(seed):
     """SnapshotRecover."""
     run_generic(seed, 1, 5, 908, snapshots=True, crash=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_snapshot_recover_many_clients(seed):
     """SnapshotRecoverManyClients."""
     run_generic(seed, 20, 5, 1_033, snapshots=True, crash=True, pace=3)
@@ -99,7 +99,7 @@ def test_snapshot_unreliable_recover(seed):
     run_generic(seed, 5, 5, LOSSY, snapshots=True, unreliable=True, crash=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_snapshot_unreliable_recover_concurrent_partition(seed):
     """SnapshotUnreliableRecoverConcurrentPartition.
 
@@ -108,7 +108,7 @@ def test_snapshot_unreliable_recover_concurrent_partition(seed):
     run_generic(seed, 5, 5, LOSSY, snapshots=True, unreliable=True, crash=True, partitions=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_snapshot_unreliable_recover_concurrent_partition_linearizable(seed):
     """SnapshotUnreliableRecoverConcurrentPartitionLinearizable: 15 clients on 15 shared keys, 7 servers.
 

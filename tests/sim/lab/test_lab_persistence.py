@@ -133,7 +133,7 @@ def pause(lab: LabCluster) -> None:
     lab.run(lab.rng.random() * (ELECTION_MS / 2 if lab.rng.random() < 0.1 else 13))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_figure_8_leaders_crash_after_every_command(seed):
     """Figure8: 1,000 times, one is started again when fewer than three are up; then all five agree.
 
