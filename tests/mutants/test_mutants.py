@@ -50,7 +50,7 @@ def under_way(request, pool):
     return hunts | clean
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_a_bug_on_purpose_is_found(mutant, under_way, record_property):
@@ -60,7 +60,7 @@ def test_a_bug_on_purpose_is_found(mutant, under_way, record_property):
     record_property("found", f"{catch.runs or 'test':>4}  {mutant.name}: {catch.found_by}")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("focus", FOCUSES)
 def test_the_same_mixtures_of_faults_find_nothing_in_the_code_as_it_is(focus, under_way):
