@@ -19,6 +19,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "actionlint": "",  # checks the release workflow; Debian does not have it
     "bash": "bash",  # runs the commands of the documentation
     "chromium": "chromium",  # opens the dashboard
+    "cp": "coreutils",  # in the start script of a pod
     "curl": "curl",  # asks /readyz, as operators do
     "gcc": "gcc libc6-dev",  # compiles the package and the load generator
     "git": "git",  # gives a checkout to pip, and the code of earlier releases

@@ -8,4 +8,5 @@ import pytest
 def few(values, count: int = 1) -> list:
     """Return the values as parameters; all but the first `count` are marked `long`."""
     values = list(values)
-    return [*values[:count], *(pytest.param(value, marks=pytest.mark.long) for value in values[count:])]
+    rest = [value if isinstance(value, tuple) else (value,) for value in values[count:]]
+    return [*values[:count], *(pytest.param(*value, marks=pytest.mark.long) for value in rest)]

@@ -6,6 +6,7 @@ from model_network import World
 from balsadb.client import operations
 from balsadb.client.encoding import Kind, command, transaction
 from balsadb.errors import ClientError, CommandError, NotApplied, OutcomeUnknown, SessionExpired
+from tiers import few
 
 SEEDS = 400
 CALLS = 60
@@ -65,7 +66,7 @@ def wrong(world, calls, expired):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, SEEDS, 40))
+@pytest.mark.parametrize("first", few(range(0, SEEDS, 40), 3))
 def test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth(first):
     for seed in range(first, first + 40):
         world, calls, expired = play(seed)

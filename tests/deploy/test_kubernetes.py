@@ -193,6 +193,7 @@ def test_secrets_come_as_files_from_the_secret_that_the_comment_makes():
 
 @pytest.mark.parametrize(("node", "word"), [(1, "--cluster"), (3, "--cluster"), (4, "--join")])
 def test_a_shell_runs_the_script_twice_and_makes_of_it_what_this_test_reads(node, word, tmp_path):
+    require("cp")
     mounted, own = tmp_path / "etc", tmp_path / "run"
     for directory in (mounted, own):
         directory.mkdir()

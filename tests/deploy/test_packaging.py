@@ -20,6 +20,7 @@ from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from balsadb.version import __version__
 from installed import require, require_package, unpack
+from tiers import few
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src/balsadb"
@@ -151,6 +152,7 @@ def test_the_sdist_of_the_client_builds_the_same_wheel(client_sdist, client_whee
     assert content_of(again) == content_of(client_wheel)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("source", ["folder", "sdist", "git"])
 def test_pip_installs_the_client_without_the_server(source, request, tmp_path):
     if source == "git":
@@ -221,7 +223,7 @@ COMPILED = pytest.param(True, id="compiled", marks=[pytest.mark.long, pytest.mar
 
 
 @pytest.mark.parametrize("native", [pytest.param(False, id="plain"), COMPILED])
-@pytest.mark.parametrize("source", ["wheel", "sdist", "git"])
+@pytest.mark.parametrize("source", few(["wheel", "sdist", "git"]))
 def test_an_installed_package_serves_imports_a_file_and_makes_a_backup(source, native, request, tmp_path):
     if native:
         require("gcc")
@@ -262,6 +264,7 @@ def test_an_installed_package_serves_imports_a_file_and_makes_a_backup(source, n
         assert "event=stopped status=0" in node.log_tail()
 
 
+@pytest.mark.long
 def test_the_demo_starts_from_an_installed_package_and_leaves_with_its_parent(programs, tmp_path):
     line = [str(programs / "balsadb"), "demo", "--nodes", "1", "--dir", str(tmp_path / "demo")]
     with LocalCluster(nodes=1, directory=tmp_path / "demo") as ports:

@@ -59,6 +59,7 @@ def read_types(servers) -> list[object]:
         return [*lists, first.smembers("s"), first.zrange("z", 0, -1, withscores=True), first.xrange("x")]
 
 
+@pytest.mark.long
 def test_everything_acknowledged_before_a_backup_is_in_the_cluster_restored_from_it(cluster, tmp_path):
     leader = cluster.wait_leader()
     nodes = list(cluster.nodes.values())
@@ -191,6 +192,7 @@ def test_a_backup_goes_into_a_bucket_as_into_a_file(tmp_path, monkeypatch):
         assert succeed("inspect", tmp_path / "d", "--get", "k") == "v\n"
 
 
+@pytest.mark.long
 def test_a_node_without_a_majority_gives_no_backup(cluster, tmp_path):
     cluster.wait_leader()
     first, *others = cluster.nodes.values()

@@ -109,6 +109,7 @@ def test_a_killed_leader_costs_a_clerk_nothing_but_time(cluster):
         assert clerk.get("k") == b"".join(b"%d;" % number for number in range(30))
 
 
+@pytest.mark.long
 def test_without_a_majority_the_error_says_that_the_outcome_is_open(cluster):
     with BlockingClerk(cluster.servers, timeout=4.0) as clerk:
         clerk.put("k", "v")

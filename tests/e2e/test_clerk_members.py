@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from balsadb import BlockingClerk
 from balsadb.address import parse_address
 from balsadb.client import ClerkOptions
@@ -29,6 +31,7 @@ def voters(cluster):
         return []
 
 
+@pytest.mark.long
 def test_a_clerk_follows_the_members_until_none_is_left_that_it_was_given(cluster):
     options = ClerkOptions(leader_interval=0.2)
     written = 0

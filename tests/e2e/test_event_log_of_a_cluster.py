@@ -7,6 +7,8 @@ import json
 import socket
 import time
 
+import pytest
+
 from balsadb import BlockingClerk
 from balsadb.address import parse_address
 from balsadb.server.observability.event_log import BURST, LINES_PER_SECOND
@@ -33,6 +35,7 @@ def said(node, event: str, **fields) -> bool:
     return any(fields.items() <= line.items() for line in events(node, event))
 
 
+@pytest.mark.long
 def test_the_life_of_a_cluster_stands_in_the_logs_of_its_nodes_and_its_data_do_not():
     with LocalCluster(nodes=3, settings={"log-format": "json"}) as cluster:
         first = cluster.wait_leader()

@@ -13,6 +13,7 @@ import redis
 
 from e2e.test_import import PATIENCE_SECONDS, cluster, fill, new, old, port_of
 from e2e.test_shell import Terminal
+from installed import require
 from operations_page import Step, steps
 from real_redis import real_redis
 
@@ -27,7 +28,7 @@ def run(step: Step, cluster, directory: Path, old_address: str = "") -> list[str
     """Type a line in a directory, and return the lines that it prints."""
     line = step.command.replace(SERVERS, cluster.servers[0]).replace("old:6379", old_address)
     done = subprocess.run(
-        ["sh", "-c", f'balsadb() {{ {shlex.quote(sys.executable)} -m balsadb "$@"; }}; {line}'],
+        [require("sh"), "-c", f'balsadb() {{ {shlex.quote(sys.executable)} -m balsadb "$@"; }}; {line}'],
         cwd=directory,
         env=os.environ | {"BALSADB_SERVERS": cluster.servers[0]},
         capture_output=True,

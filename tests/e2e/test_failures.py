@@ -18,6 +18,7 @@ from balsadb.sim.checkers.linearizability import Verdict, check
 from balsadb.testing import LocalCluster
 from e2e.link_proxy import cluster_behind_proxies
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
+from tiers import few
 
 
 def term(cluster, node_id: int) -> int:
@@ -84,7 +85,7 @@ def test_clients_of_other_nodes_see_only_a_pause_when_the_leader_is_killed(clust
     judge(appenders, cluster, exact=True)
 
 
-@pytest.mark.parametrize("round_number", range(3))
+@pytest.mark.parametrize("round_number", few(range(3)))
 def test_nothing_acknowledged_is_lost_when_all_nodes_are_killed_at_once(cluster, round_number):
     stop = threading.Event()
     appenders = start_appenders(cluster.servers, 3, stop)

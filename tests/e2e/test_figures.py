@@ -58,6 +58,7 @@ def test_a_handover_is_reported_as_one_by_the_old_and_the_new_leader(cluster):
     assert told[-1].startswith("this node was elected in term ")
 
 
+@pytest.mark.long
 def test_a_leader_that_is_alone_says_why_it_stepped_down(cluster):
     leader = cluster.wait_leader()
     for node in cluster.nodes:

@@ -99,6 +99,7 @@ def test_what_clerks_saw_while_leaders_were_killed_makes_the_whole_database(clus
     asyncio.run(play(cluster))
 
 
+@pytest.mark.long
 def test_a_scan_at_a_revision_and_the_changes_behind_it_have_each_key_once(cluster):
     cluster.wait_ready()
     with BlockingClerk(cluster.servers, decode_responses=True) as clerk:

@@ -266,6 +266,7 @@ def test_figures_need_no_password_and_do_not_tell_it(cluster, path):
     assert b"hunter2" not in body
 
 
+@pytest.mark.long
 def test_a_node_joins_with_its_own_password_file_and_not_without():
     with LocalCluster(nodes=1, password=PASSWORD) as cluster:
         node = cluster.join(2)

@@ -220,6 +220,7 @@ def test_a_node_joins_by_tls_and_a_removed_one_is_refused_whatever_it_shows(cert
         wait_until(lambda: "was removed from" in new.log_tail(), 20, "the news of its removal")
 
 
+@pytest.mark.long
 def test_a_password_alone_puts_no_node_on_the_list_of_members(tmp_path):
     for name in ("secret", "other"):
         (tmp_path / name).write_text(f"a long random {name}".ljust(40, "x"))

@@ -143,6 +143,7 @@ class Terminal:
         return self.shell.wait()
 
 
+@pytest.mark.long
 def test_watched_values_are_shown_anew_when_they_change(cluster, tmp_path):
     terminal = Terminal(cluster, tmp_path / "history", "xterm")
     try:
@@ -178,6 +179,7 @@ def test_a_prompt_outlives_the_leader(cluster, tmp_path):
     assert (tmp_path / "history").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("flags", "variable", "path", "database"),
     [(["--db", "3"], "4", "/5", 3), ([], "4", "/5", 4), ([], "", "/5", 5), (["-n", "0"], "", "/5", 0)],

@@ -142,6 +142,7 @@ def test_a_follower_that_was_away_too_long_comes_back_by_a_snapshot_while_writes
     wait_until(lambda: call(away, b"SET", b"k", b"v") in (b"OK", "OK"), 20, "a write with its help")
 
 
+@pytest.mark.long
 def test_everything_acknowledged_survives_the_death_of_all_and_the_log_stays_bounded(cluster):
     stop = threading.Event()
     appenders = start_appenders(cluster.servers, 1, stop)

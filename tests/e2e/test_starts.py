@@ -114,6 +114,7 @@ def test_a_damaged_log_is_refused_with_the_place_and_the_remedy(cluster):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("found_in", ["state", "log"])
 def test_an_old_copy_of_meta_is_refused(cluster, found_in):
     """Rule P2: the node would number its writes as in an earlier start, and they would not run."""

@@ -12,6 +12,7 @@ from redis.retry import Retry
 
 from balsadb import AuthenticationError, BlockingClerk, Clerk, ClerkOptions, CommandError
 from balsadb.testing import LocalCluster
+from tiers import few
 
 ADMIN = "the operator's"
 
@@ -31,9 +32,10 @@ def connected(cluster, node, username="default", password=ADMIN):
         yield client
 
 
-def test_a_user_made_at_one_node_is_known_at_all_at_once(cluster):
+@pytest.mark.parametrize("users", few([3, 30]))
+def test_a_user_made_at_one_node_is_known_at_all_at_once(cluster, users):
     """A log-in brings its node up to date first, so no user has to wait."""
-    for number in range(30):
+    for number in range(users):
         maker, other = 1 + number % 3, 1 + (number + 1) % 3
         name = f"user{number}"
         with connected(cluster, maker) as admin:

@@ -13,6 +13,7 @@ from balsadb.kv.pages import TYPE_NAMES
 from kv.test_against_redis import Upgraded
 from kv.test_machine_checkpoints import write_all
 from kv.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, Draw
+from tiers import few
 
 COMING_AND_GOING = """
 SET key value
@@ -29,7 +30,7 @@ FLUSHALL|DBSIZE|DBSIZE|DBSIZE
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", few(range(4), 2))
 def test_keys_are_counted_by_type_through_all_commands_and_restarts(seed: int) -> None:
     ours, seen = Upgraded(), set()
     draws = Draw(seed, GRAMMAR + FIELD_EXPIRY), Draw(seed, COMING_AND_GOING)

@@ -137,7 +137,7 @@ class History:
                 assert key in self.base.records
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_memory_and_marks_are_right_after_every_step_of_random_histories(monkeypatch):
     monkeypatch.setattr(delta, "SLICE_KEYS", 5)
     monkeypatch.setattr(delta, "RECORD_MEMORY_BYTES", 100)

@@ -24,6 +24,7 @@ from balsadb.storage.backup import verify_backup, write_backup
 from balsadb.storage.checkpoint_batch import stored_key
 from balsadb.storage.state import StateStore
 from kv.test_element_costs import VALUE, filled, member
+from tiers import few
 
 ELEMENTS = 4_000
 
@@ -114,7 +115,7 @@ def run_beside_memory(base, seed: int, cache_bytes: int, entries: int) -> Node:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "cache_bytes"), [(0, 2**34), (1, 2**34), (2, 50_000), (3, 50_000)])
+@pytest.mark.parametrize(("seed", "cache_bytes"), few([(0, 2**34), (2, 50_000), (1, 2**34), (3, 50_000)], 2))
 def test_pages_come_back_from_the_disk_as_they_are_in_memory(seed: int, cache_bytes: int) -> None:
     node = run_beside_memory(MemoryBase(), seed, cache_bytes, 900)
     patches = [name for name in node.base.records if is_patch(name)]

@@ -104,7 +104,7 @@ def giants() -> Upgraded:
     return ours
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "instead"),
     [

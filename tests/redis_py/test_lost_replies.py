@@ -190,6 +190,7 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
     assert r.llen("queue") == 1
 
 
+@pytest.mark.long
 def test_a_server_that_accepts_connections_and_says_nothing_is_passed_over(forgetful):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         host = "{}:{}".format(*silent.getsockname())

@@ -18,6 +18,7 @@ from balsadb.sim.runs import Kind, run_seed
 from balsadb.sim.server import SMALL
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import KEY, LabCluster
+from tiers import few
 
 ELECTION_MS = 500
 """The election timeout of the simulated servers: a follower campaigns after one to two of it."""
@@ -294,7 +295,7 @@ def test_a_leader_whose_disk_takes_seconds_for_a_sync_makes_room_for_another(see
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", few(range(5), 2))
 def test_a_network_that_loses_doubles_reorders_and_delays_costs_time_and_nothing_else(seed):
     plan = FaultPlan(
         nodes=3, loss=(0.1, 0.2, 0.3)[seed % 3], duplication=0.5, straggling=0.1, delay_us_max=100_000
@@ -493,7 +494,7 @@ def test_a_leader_that_was_acknowledged_a_moment_ago_still_asks_for_every_read(s
         assert answer(cluster, read)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_client_that_changes_servers_never_sees_the_state_go_back(seed):
     with LabCluster(5, seed=seed) as cluster:
         leader = settled(cluster)

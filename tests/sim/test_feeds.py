@@ -10,7 +10,7 @@ from balsadb.sim.runs import Kind, run_seed
 BUSY = FaultPlan(nodes=1, feeds=True, crashes=20.0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clients_hear_much_and_the_same_in_each_run():
     (first, world), (second, _) = run_seed(3, BUSY), run_seed(3, BUSY)
     assert (first.kind, first.trace_hash) == (Kind.PASSED, second.trace_hash)

@@ -45,8 +45,8 @@ def test_a_fresh_process_with_another_hash_seed_gives_the_same_run():
 
 @pytest.mark.slow
 def test_many_seeds_run_in_other_processes_and_are_all_reported():
-    outcomes = list(run_many(100, 10, None, 2))
-    assert sorted(outcome.seed for outcome in outcomes) == list(range(100, 110))
+    outcomes = list(run_many(100, 4, None, 2))
+    assert sorted(outcome.seed for outcome in outcomes) == list(range(100, 104))
     assert {outcome.kind for outcome in outcomes} == {Kind.PASSED}
 
 

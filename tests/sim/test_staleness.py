@@ -64,7 +64,7 @@ def watch(seed: int) -> Watching:
     return world
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_bound_is_never_smaller_than_the_truth():
     worlds = [watch(seed) for seed in (1, 2, 3)]
     assert sum(world.compared for world in worlds) > 1_000

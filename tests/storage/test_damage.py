@@ -288,7 +288,7 @@ def test_a_check_left_out_on_purpose_is_found(weakness, lives, tmp_path):
         run(lives, tmp_path, DAMAGES, seed=2, kind=kind)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("kind", ["flip", "truncate"])
 def test_flips_and_truncations_are_found_without_the_noted_end(kind, lives, tmp_path):

@@ -7,7 +7,7 @@ MACHINE = (
         "a revision counts the reads that rode along",
         "S4",
         40,
-        ("kv.execution:_run", "space.position = position", "space.position = len(replies)"),
+        ("kv.execution:_run", "space.position = position\n", "space.position = len(replies)\n"),
     ),
     scripted(
         "a refused command has done half of its work",

@@ -224,7 +224,7 @@ class Churner:
         self._lab.scheduler.after(self._lab.rng.randrange(20_000), self.go)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("unreliable", [False, True], ids=["reliable", "unreliable"])
 def test_churn_loses_nothing_that_a_client_saw_committed(seed, unreliable):
     """ReliableChurn, UnreliableChurn: 3 clients, 20 rounds of 700 ms with cuts, crashes and restarts.
