@@ -22,8 +22,8 @@ PYTEST := -m pytest -q -rfE
 USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
 # The tests of the compiled package. The other folders put test doubles in the place of compiled classes.
 COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp kv/lua kv/test_*against_redis.py \
-	kv/test_determinism.py kv/test_functions.py server/test_native_disk.py server/test_operators.py \
-	deploy/test_native.py)
+	kv/test_determinism.py kv/test_dumps.py kv/test_events.py kv/test_functions.py kv/test_subsequences.py \
+	server/test_native_disk.py server/test_operators.py deploy/test_native.py)
 
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
@@ -61,11 +61,11 @@ quick: $(if $(ONLY),,check) $(TEST)
 
 # Also real clusters, the files of earlier releases and some seeds. Its last lines say what this machine lacks.
 test: $(TEST)
-	$(BIN)/python $(PYTEST) $(USUAL)
+	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test
 
 # Those that the last `make test` left out, once their programs are installed.
 test-left-out: $(TOOLS)
-	$(BIN)/python $(PYTEST) $(USUAL) --left-out
+	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test --left-out
 
 # Everything, plain and compiled; takes hours. Tests that measure time run one by one.
 test-all: check $(TOOLS) $(NATIVE_READY)

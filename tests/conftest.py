@@ -1,6 +1,6 @@
 """Options of the test suite, its tiers, and the report of what was left out.
 
-A test without a mark runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone` in
+A test without a marker runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone` in
 `make test-all`.
 """
 
@@ -45,6 +45,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.getoption("--left-out"):
         wanted = set(config.cache.get(LEFT_OUT, []))
         items[:] = [item for item in items if item.nodeid in wanted]
+
+
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    if session.config.getoption("--left-out") and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -55,7 +55,7 @@ def require(name: str) -> str:
     """Return where a program is; without it the test is skipped."""
     found = find(name)
     if found is None and not PACKAGES[name]:
-        _skip(name)  # nothing installs it
+        leave_out(name)
     return found or lacks(f"{name} (apt install {PACKAGES[name]})")
 
 
@@ -71,10 +71,11 @@ def lacks(what: str) -> NoReturn:
 
     if os.environ.get("BALSADB_TEST_EVERYTHING"):
         pytest.fail(f"{LACKS}{what}, and nothing may be left out")
-    _skip(what)
+    leave_out(what)
 
 
-def _skip(what: str) -> NoReturn:
+def leave_out(what: str) -> NoReturn:
+    """Skip the running test also in CI, which can't install what it needs."""
     import pytest
 
     pytest.skip(LACKS + what)

@@ -142,7 +142,7 @@ jobs:
         with:
           pattern: image.*
           merge-multiple: true
-      - name: Push one name for both processors
+      - name: Push one name for both architectures
         env:
           TOKEN: ${{ github.token }}
         run: |

@@ -21,7 +21,7 @@ import pytest
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
 from e2e.load import Appender, Connection, expected, wait_until
-from installed import require, unpack
+from installed import leave_out, require, unpack
 
 ROOT = Path(__file__).parents[2]
 RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18"}
@@ -54,7 +54,7 @@ def release(version, tmp_path_factory) -> Path:
     target = tmp_path_factory.mktemp("release")
     line = [require("git"), "-C", ROOT, "archive", "-o", target / "src.tar", RELEASES[version], "src"]
     if subprocess.run(line, capture_output=True, check=False).returncode:
-        pytest.skip(f"this checkout has no commit {RELEASES[version]}")
+        leave_out(f"the commit {RELEASES[version]} (git fetch --unshallow)")
     unpack(target / "src.tar", target)
     return target / "src"
 

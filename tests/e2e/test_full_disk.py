@@ -19,6 +19,7 @@ import pytest
 from balsadb.testing import LocalCluster
 from e2e import small_disk
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
+from installed import leave_out
 
 KIB = 1024
 FULL_BYTES = 256 * KIB
@@ -117,7 +118,7 @@ def may_mount() -> bool:
 def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everything(tmp_path):
     """What others lost so: an empty file for a snapshot, a broken end of the log, a manifest cut short."""
     if not may_mount():
-        pytest.skip("no mounts here")
+        leave_out("the permission to mount")
     search = os.pathsep.join([str(Path(__file__).parent.parent), *sys.path])
     done = subprocess.run(
         ["unshare", "-rm", sys.executable, small_disk.__file__, tmp_path],
