@@ -1,7 +1,7 @@
 """Options of the test suite, its tiers, and the report of what was left out.
 
-A test without a marker runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone` in
-`make test-all`.
+A test without a marker runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone`
+in `make test-all`.
 """
 
 from __future__ import annotations

@@ -106,7 +106,7 @@ def test_a_stop_finishes_the_write_under_way_and_leaves_no_file_open(serve, tmp_
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
-@pytest.mark.skipif(is_compiled(), reason="replaces a function")
+@pytest.mark.patches
 @pytest.mark.parametrize(
     ("device", "cause"),
     [("/dev/full", "No space left on device; make room"), ("/dev/null", "Invalid argument")],
