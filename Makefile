@@ -27,8 +27,8 @@ COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire r
 
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
-.PHONY: setup setup-all run quick test test-left-out test-all test-pythons check docs site sim mutants programs \
-	fuzz dist native test-native bench clean
+.PHONY: setup setup-all run quick test test-left-out test-crashes test-all test-pythons check docs site sim mutants \
+	programs fuzz dist native test-native bench clean
 
 # What it takes to use BalsaDB. Tools come with the first target that needs them.
 setup: $(READY)
@@ -66,6 +66,10 @@ test: $(TEST)
 # Those that the last `make test` left out, once their programs are installed.
 test-left-out: $(TOOLS)
 	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test --left-out
+
+# The long tests that crash a node at every step of a write. They do not depend on the clock, so CI runs them.
+test-crashes: $(TEST)
+	$(BIN)/python $(PYTEST) -n logical -m long tests/sim/test_crash_points.py tests/storage
 
 # Everything, plain and compiled; takes hours. Tests that measure time run one by one.
 test-all: check $(TOOLS) $(NATIVE_READY)
