@@ -358,8 +358,8 @@ def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
     batch = decode_batch(asked)
     assert isinstance(batch, AskedBatch)
     assert batch.askers == [Asker(0, 1, b"alice", 5)]
-    with pytest.raises(UnknownFormat, match="format 4 and this BalsaDB reads format 3 at most"):
-        decode_batch(b"\x04" + asked[1:])
+    with pytest.raises(UnknownFormat, match="format 5 and this BalsaDB reads format 4 at most"):
+        decode_batch(b"\x05" + asked[1:])
 
 
 def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from balsadb.errors import InvariantError
-from balsadb.kv.batch import decode_batch
-from balsadb.kv.features import NEWEST
+from balsadb.kv.batch import decode_batch, encode_batch
+from balsadb.kv.bookkeeping import version_of
+from balsadb.kv.features import NEWEST, ROBUST, TYPES
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.proposals import Proposals
@@ -286,6 +287,19 @@ def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it
         rig.persist()
         rig.turn()
     assert (levels[0], rig.machine.level, push.replies) == (0, NEWEST, [1])
+
+
+def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
+    rig = Rig(1, (1,))
+    rig.lead()
+    for known, level, state_version in ((2, 0, 3), (TYPES, TYPES, 6), (ROBUST + 1, ROBUST, 7)):
+        rig.replica.levels[1] = known
+        push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"%d" % known, b"x"]], [], 1, 3)
+        rig.replica.submit(push)
+        rig.tick(3)
+        assert (rig.machine.level, push.replies == [1]) == (level, level > 0)
+        assert encode_batch(1, 1, 1, [], level=rig.replica._proposals.level)[0] == max(level, 1)
+        assert version_of(b"", rig.machine.level) == state_version
 
 
 def test_a_node_that_stops_answers_commands_that_wait_until_all_members_know_them():

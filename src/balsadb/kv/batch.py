@@ -14,7 +14,7 @@ other than `default`, or when users are changed. So a node that knows format 1 a
 as long as there are no users, and stops at the first entry about them instead of running it otherwise.
 
 Format 3 is the same, and says of each asker in which database. It is written as soon as the cluster's feature
-level is as high (`features.py`), and may hold every command of that level.
+level is as high (`features.py`), and may hold every command of that level. Format 4 has the same layout.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ import msgspec
 
 from balsadb.errors import UnknownFormat
 from balsadb.kv.batch_content import AskedBatch, Asker, Batch, SelectedBatch
-from balsadb.kv.features import TYPES, USERS
+from balsadb.kv.features import ROBUST, TYPES, USERS
 
-FORMAT_VERSION: Final = TYPES
+FORMAT_VERSION: Final = ROBUST
 """The newest version that this code writes and knows."""
 PLAIN_VERSION: Final = 1
 """What it writes where `default` asks for everything."""
@@ -55,10 +55,12 @@ _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
     PLAIN_VERSION: _DECODER,
     USERS: _ASKED_DECODER,
     TYPES: _SELECTED_DECODER,
+    ROBUST: _SELECTED_DECODER,
 }
 _NUMBER_BYTES: Final = {0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8}
 """How many bytes follow the first one of a msgpack number; small numbers have none."""
 _SELECTED: Final = bytes([TYPES])
+_ROBUST: Final = bytes([ROBUST])
 _WITH_USERS: Final = bytes([USERS])
 _PLAIN: Final = bytes([PLAIN_VERSION])
 
@@ -73,7 +75,8 @@ def encode_batch(
 ) -> bytes:
     """Return the payload of a batch, for members that have agreed on a feature level."""
     if level >= TYPES:
-        return _SELECTED + _ENCODER.encode((node, boot, sequence, commands, askers))
+        version = _ROBUST if level >= ROBUST else _SELECTED
+        return version + _ENCODER.encode((node, boot, sequence, commands, askers))
     if askers:
         named = [(asker.start, asker.count, asker.user, asker.born) for asker in askers]
         return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))

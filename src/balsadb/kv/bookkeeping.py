@@ -7,13 +7,16 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
+from balsadb.kv.features import ROBUST
 from balsadb.kv.lua import Kept
 from balsadb.messagepack import Decoder
 
-STATE_VERSION: Final = 6
+STATE_VERSION: Final = 7
 """Newest version of everything in a checkpoint. One that is not known stops the node with a sentence."""
+STATE_VERSION_WITHOUT_ROBUST: Final = 6
+"""The same where the members have not agreed on `features.ROBUST` yet; older nodes can read that."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
-"""The same where the members have not agreed on `features.TYPES` yet; older nodes can read that."""
+"""The same where the members have not agreed on `features.TYPES` either."""
 STATE_VERSION_WITHOUT_USERS: Final = 3
 """The same where there has never been a user besides `default` either."""
 
@@ -85,5 +88,5 @@ def encode_bookkeeping(bookkeeping: Bookkeeping) -> bytes:
 def version_of(users: bytes, level: int) -> int:
     """Return which version a state has: the oldest that says everything."""
     if level:
-        return STATE_VERSION
+        return STATE_VERSION if level >= ROBUST else STATE_VERSION_WITHOUT_ROBUST
     return STATE_VERSION_WITHOUT_TYPES if users else STATE_VERSION_WITHOUT_USERS

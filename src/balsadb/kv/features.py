@@ -21,7 +21,11 @@ USERS: Final = 2
 TYPES: Final = 3
 """Databases with numbers, and values that are not strings. Sessions end with their user, and each user has a
 share of them."""
-NEWEST: Final = TYPES
+ROBUST: Final = 4
+"""Whatever a command or a script observes follows from the log alone, and so does a script's step count."""
+AGREED: Final = (TYPES, ROBUST)
+"""The levels to which a leader raises a cluster, ascending."""
+NEWEST: Final = ROBUST
 """What this program knows."""
 UNSHARED: Final = NEWEST + 1
 """Of commands that a node answers by itself and that members of the newest level need not know. So nothing

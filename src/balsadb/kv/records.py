@@ -17,10 +17,12 @@ without it, so that they take no more memory and time than if there were no expi
 StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
-RECORDS_VERSION: Final = 3
+RECORDS_VERSION: Final = 4
 """Newest version of the records alone, which is all that a backup takes of a state."""
+RECORDS_VERSION_WITHOUT_ROBUST: Final = 3
+"""The same where the members have not agreed on `features.ROBUST` yet."""
 RECORDS_VERSION_WITHOUT_TYPES: Final = 2
-"""The same where the members have not agreed on `features.TYPES` yet."""
+"""The same where the members have not agreed on `features.TYPES` either."""
 
 _REVISION: Final = struct.Struct("<QI")
 _EXPIRES: Final = 1 << 31

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from balsadb.kv.features import NEWEST, TYPES, USERS
+from balsadb.kv.features import AGREED, NEWEST, TYPES, UNSHARED
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.reply import Refusal
 from balsadb.kv.table import lookup
@@ -13,6 +13,18 @@ from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.refusals import too_new
 from balsadb.replica.request import Request
+
+
+def _needed(request: Request) -> int:
+    """Return on which feature level the members must have agreed before a request enters the log, or 0."""
+    needed = TYPES if request.asker is not None and request.asker[2] else 0
+    for argv in request.commands:
+        command = lookup(argv[0]) if argv else None
+        if command is not None and command.name == b"ONCE" and len(argv) > 4:
+            command = lookup(argv[4])
+        if command is not None and command.level >= TYPES:
+            needed = max(needed, TYPES if command.level == UNSHARED else command.level)
+    return needed
 
 
 class FeatureLevels:
@@ -34,42 +46,38 @@ class FeatureLevels:
         """Tell whether a request has commands on which the members have not agreed, or waits behind them."""
         if any(other.order is request.order for other in self._early):
             return True
-        needed = USERS  # not agreed on by the members
-        for argv in request.commands:
-            command = lookup(argv[0]) if argv else None
-            if command is not None and command.name == b"ONCE" and len(argv) > 4:
-                command = lookup(argv[4])
-            if command is not None:
-                needed = max(needed, command.level)
-        if request.asker is not None and request.asker[2]:
-            needed = max(needed, TYPES)
-        return needed > max(self._machine.level, USERS)
+        return _needed(request) > self._machine.level
 
     def hold(self, request: Request) -> Refusal | None:
         """Let an early request wait, or return why it can't be carried out yet."""
-        older = self.find_older()
+        older = self._find_older(_needed(request))
         if older is not None:
             return too_new(older)
         self._early.append(request)  # the leader is about to note it
         return None
 
-    def find_older(self) -> NodeId | None:
-        """Return a member that does not know the newest feature level, or may not."""
+    def find_common(self) -> int:
+        """Return the highest feature level that all members have said they know; 0 for none."""
+        return max((level for level in AGREED if self._find_older(level) is None), default=0)
+
+    def _find_older(self, level: int) -> NodeId | None:
+        """Return a member that does not know a feature level, or may not."""
         members = self._membership.configuration.everyone()
-        return next((node for node in members if self.by_node.get(node, 0) < NEWEST), None)
+        return next((node for node in members if self.by_node.get(node, 0) < level), None)
 
     def follow_log(self) -> None:
         """Go by the feature level that the log says."""
         proposals, level = self._proposals, self._machine.level
-        if level > proposals.level or (self._early and level == NEWEST):
+        if level > proposals.level:
             proposals.level = level
-            while self._early:
-                proposals.add(self._early.pop(0))
+        while self._early and _needed(self._early[0]) <= level:
+            proposals.add(self._early.pop(0))
 
     def overdue(self, now_ms: int) -> Iterator[tuple[Request, Refusal]]:
         """Take those off that have waited too long, with what they are told."""
         while self._early and self._early[0].deadline_ms <= now_ms:
-            yield self._early.pop(0), too_new(self.find_older())
+            request = self._early.pop(0)
+            yield request, too_new(self._find_older(_needed(request)))
 
     def everything(self) -> list[Request]:
         """Take off all that wait."""

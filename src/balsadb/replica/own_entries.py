@@ -69,9 +69,11 @@ class OwnEntries:
 
     def _raise_level(self) -> None:
         """Note that all members know a newer feature level than they have used so far."""
-        if self._machine.level < NEWEST and self.idle and self._levels.find_older() is None:
-            self._proposals.level = NEWEST
-            self.write([RAISE_LEVEL, b"%d" % NEWEST])
+        if self._machine.level < NEWEST and self.idle:
+            common = self._levels.find_common()
+            if common > self._machine.level:
+                self._proposals.level = common
+                self.write([RAISE_LEVEL, b"%d" % common])
 
     def _move_clock(self) -> None:
         """Append a CLOCK entry when something is due and no entry comes that would remove it.

@@ -25,9 +25,15 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
+from balsadb.kv.features import ROBUST
 from balsadb.kv.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.lua import Kept
-from balsadb.kv.records import RECORDS_VERSION, RECORDS_VERSION_WITHOUT_TYPES, decode_record
+from balsadb.kv.records import (
+    RECORDS_VERSION,
+    RECORDS_VERSION_WITHOUT_ROBUST,
+    RECORDS_VERSION_WITHOUT_TYPES,
+    decode_record,
+)
 from balsadb.messagepack import Decoder
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
@@ -132,6 +138,13 @@ def write_backup(
     return summary
 
 
+def _records_version(level: int) -> int:
+    """Return the version that a program refuses if it does not know a feature level."""
+    if level >= ROBUST:
+        return RECORDS_VERSION
+    return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
+
+
 def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
     """Return what a backup of a state says of itself. Raises StorageError when there is no state yet."""
     bookkeeping = store.bookkeeping
@@ -139,7 +152,7 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
         raise StorageError(f"{store.path}: there is no state to be backed up yet")
     configuration = bookkeeping.configuration
     return BackupInfo(
-        state_version=RECORDS_VERSION if bookkeeping.level else RECORDS_VERSION_WITHOUT_TYPES,
+        state_version=_records_version(bookkeeping.level),
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
         index=bookkeeping.index,
         term=bookkeeping.term,
@@ -258,7 +271,8 @@ class BackupReader:
 
     def blocks(self) -> Iterator[list[Pair]]:
         """Yield the pairs block by block, each checked, and check the whole file at the end."""
-        bytes_max = TYPED_BLOCK_BYTES_MAX if self.info.state_version == RECORDS_VERSION else BLOCK_BYTES_MAX
+        has_types = self.info.state_version > RECORDS_VERSION_WITHOUT_TYPES
+        bytes_max = TYPED_BLOCK_BYTES_MAX if has_types else BLOCK_BYTES_MAX
         while True:
             start = self._at
             length, checksum = _BLOCK.unpack(self._take(_BLOCK.size, "a block"))
