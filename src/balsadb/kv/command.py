@@ -43,6 +43,8 @@ class Subcommand:
     categories: tuple[bytes, ...] = (b"slow",)
     level: int = PLAIN
     """As that of a command."""
+    syntax: bytes = b""
+    """Its arguments, where a state machine runs it."""
 
 
 @dataclass(eq=False)

@@ -49,11 +49,32 @@ def copy(space: Keyspace, argv: list[bytes]) -> Reply:
 # --------------------------------------------------------------------- OBJECT
 
 OBJECT: Final = (
-    sub(b"ENCODING", 3, b"readonly", b"Return how Redis would keep the value", b"keyspace read slow"),
-    sub(b"FREQ", 3, b"readonly", b"Return how often this node saw a key used", b"keyspace read slow"),
+    sub(
+        b"ENCODING",
+        3,
+        b"readonly",
+        b"Return how Redis would keep the value",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
+    sub(
+        b"FREQ",
+        3,
+        b"readonly",
+        b"Return how often this node saw a key used",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands", b"keyspace slow"),
-    sub(b"IDLETIME", 3, b"readonly", b"Return 0: times of use are not kept", b"keyspace read slow"),
-    sub(b"REFCOUNT", 3, b"readonly", b"Return 1", b"keyspace read slow"),
+    sub(
+        b"IDLETIME",
+        3,
+        b"readonly",
+        b"Return 0: times of use are not kept",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
+    sub(b"REFCOUNT", 3, b"readonly", b"Return 1", b"keyspace read slow", syntax=b"key"),
 )
 _SMALL_ITEMS: Final = 128
 _SMALL_BYTES: Final = 44

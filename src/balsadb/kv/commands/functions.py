@@ -184,14 +184,35 @@ def _answer(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:
 _SLOW: Final = b"slow scripting"
 _CHANGE: Final = b"write slow scripting"
 FUNCTION: Final = (
-    sub(b"DELETE", 3, b"write noscript", b"Delete a library", _CHANGE),
+    sub(b"DELETE", 3, b"write noscript", b"Delete a library", _CHANGE, syntax=b"library-name"),
     sub(b"DUMP", 2, b"noscript", b"Return all libraries as RESTORE takes them", _SLOW),
-    sub(b"FLUSH", -2, b"write noscript", b"Delete all libraries", _CHANGE),
+    sub(b"FLUSH", -2, b"write noscript", b"Delete all libraries", _CHANGE, syntax=b"[ASYNC | SYNC]"),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
     sub(b"KILL", 2, b"noscript allow_busy", b"Refused: a function ends by itself at its limit", _SLOW),
-    sub(b"LIST", -2, b"noscript", b"Return all libraries, or those whose names match a pattern", _SLOW),
-    sub(b"LOAD", -3, b"write denyoom noscript", b"Take a library, and return its name", _CHANGE),
-    sub(b"RESTORE", -3, b"write denyoom noscript", b"Take the libraries of a DUMP", _CHANGE),
+    sub(
+        b"LIST",
+        -2,
+        b"noscript",
+        b"Return all libraries, or those whose names match a pattern",
+        _SLOW,
+        syntax=b"[LIBRARYNAME pattern] [WITHCODE]",
+    ),
+    sub(
+        b"LOAD",
+        -3,
+        b"write denyoom noscript",
+        b"Take a library, and return its name",
+        _CHANGE,
+        syntax=b"[REPLACE] function-code",
+    ),
+    sub(
+        b"RESTORE",
+        -3,
+        b"write denyoom noscript",
+        b"Take the libraries of a DUMP",
+        _CHANGE,
+        syntax=b"serialized-libraries [FLUSH | APPEND | REPLACE]",
+    ),
     sub(b"STATS", 2, b"noscript allow_busy", b"Return how many libraries and functions there are", _SLOW),
 )
 

@@ -54,6 +54,7 @@ def sub(
     categories: bytes = b"slow",
     *,
     level: int = PLAIN,
+    syntax: bytes = b"",
 ) -> Subcommand:
     """Describe a subcommand; flags and categories are words."""
-    return Subcommand(name, arity, summary, tuple(flags.split()), tuple(categories.split()), level)
+    return Subcommand(name, arity, summary, tuple(flags.split()), tuple(categories.split()), level, syntax)

@@ -24,7 +24,14 @@ MEMORY: Final = (
     sub(b"DOCTOR", 2, b"", b"Say what takes more of the node's memory than it should", level=UNSHARED),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
     sub(b"STATS", 2, b"", b"Return what the node's memory is used for, in bytes", level=UNSHARED),
-    sub(b"USAGE", -3, b"readonly", b"Return about how many bytes a key takes with its value", b"read slow"),
+    sub(
+        b"USAGE",
+        -3,
+        b"readonly",
+        b"Return about how many bytes a key takes with its value",
+        b"read slow",
+        syntax=b"key [SAMPLES count]",
+    ),
 )
 OF_NODE: Final = frozenset(one.name for one in MEMORY if one.level == UNSHARED)
 """Answered by the node alone, and never in the log."""

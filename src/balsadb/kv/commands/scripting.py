@@ -314,12 +314,19 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
 _BAD_FLUSH: Final = Refusal(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 _SLOW: Final = b"slow scripting"
 SCRIPT: Final = (
-    sub(b"DEBUG", 3, b"noscript", b"Refused: there is no debugger", _SLOW),
-    sub(b"EXISTS", -3, b"noscript", b"Return 1 for each script that is known by its SHA-1", _SLOW),
-    sub(b"FLUSH", -2, b"noscript", b"Forget all scripts", _SLOW),
+    sub(b"DEBUG", 3, b"noscript", b"Refused: there is no debugger", _SLOW, syntax=b"YES | SYNC | NO"),
+    sub(
+        b"EXISTS",
+        -3,
+        b"noscript",
+        b"Return 1 for each script that is known by its SHA-1",
+        _SLOW,
+        syntax=b"sha1 [sha1 ...]",
+    ),
+    sub(b"FLUSH", -2, b"noscript", b"Forget all scripts", _SLOW, syntax=b"[ASYNC | SYNC]"),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
     sub(b"KILL", 2, b"noscript allow_busy", b"Refused: a script ends by itself at its limit", _SLOW),
-    sub(b"LOAD", 3, b"noscript stale", b"Take a script, and return its SHA-1", _SLOW),
+    sub(b"LOAD", 3, b"noscript stale", b"Take a script, and return its SHA-1", _SLOW, syntax=b"script"),
 )
 
 _scripting.add(

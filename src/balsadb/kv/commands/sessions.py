@@ -140,16 +140,17 @@ _FAST: Final = b"noscript fast"
 _CHANGE: Final = b"write fast"
 
 SESSION: Final = (
-    sub(b"CLOSE", 3, _FAST, b"End a session; its sequence numbers never run again", _CHANGE),
+    sub(b"CLOSE", 3, _FAST, b"End a session; its sequence numbers never run again", _CHANGE, syntax=b"id"),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"INFO", 3, _FAST, b"Return time left, floor and kept replies of a session", _CHANGE),
-    sub(b"KEEPALIVE", 3, _FAST, b"Let a session live for another ttl", _CHANGE),
+    sub(b"INFO", 3, _FAST, b"Return time left, floor and kept replies of a session", _CHANGE, syntax=b"id"),
+    sub(b"KEEPALIVE", 3, _FAST, b"Let a session live for another ttl", _CHANGE, syntax=b"id"),
     sub(
         b"OPEN",
         4,
         _FAST,
         b"Return the id of a new session, or of the living one with this nonce",
         b"write fast",
+        syntax=b"nonce ttl-ms",
     ),
 )
 _SUBCOMMANDS: Final = {subcommand.name: subcommand for subcommand in SESSION}

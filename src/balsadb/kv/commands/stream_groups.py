@@ -45,12 +45,33 @@ _BUSY: Final = Refusal(b"BUSYGROUP Consumer Group name already exists")
 _SLOW: Final = b"stream slow"
 _CHANGE: Final = b"write stream slow"
 XGROUP: Final = (
-    sub(b"CREATE", -5, b"write denyoom", b"Make a group that reads from an id on", _CHANGE),
-    sub(b"CREATECONSUMER", 5, b"write denyoom", b"Make a consumer", _CHANGE),
-    sub(b"DELCONSUMER", 5, b"write", b"Delete a consumer and what is pending with it", _CHANGE),
-    sub(b"DESTROY", 4, b"write", b"Delete a group", _CHANGE),
+    sub(
+        b"CREATE",
+        -5,
+        b"write denyoom",
+        b"Make a group that reads from an id on",
+        _CHANGE,
+        syntax=b"key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]",
+    ),
+    sub(b"CREATECONSUMER", 5, b"write denyoom", b"Make a consumer", _CHANGE, syntax=b"key group consumer"),
+    sub(
+        b"DELCONSUMER",
+        5,
+        b"write",
+        b"Delete a consumer and what is pending with it",
+        _CHANGE,
+        syntax=b"key group consumer",
+    ),
+    sub(b"DESTROY", 4, b"write", b"Delete a group", _CHANGE, syntax=b"key group"),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
-    sub(b"SETID", -5, b"write", b"Let a group read from another id on", _CHANGE),
+    sub(
+        b"SETID",
+        -5,
+        b"write",
+        b"Let a group read from another id on",
+        _CHANGE,
+        syntax=b"key group id | $ [ENTRIESREAD entries-read]",
+    ),
 )
 
 

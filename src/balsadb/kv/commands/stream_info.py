@@ -34,10 +34,24 @@ from balsadb.kv.streams import (
 _stream = Family("stream")
 
 XINFO: Final = (
-    sub(b"CONSUMERS", 4, b"readonly", b"Describe the consumers of a group", b"read stream slow"),
-    sub(b"GROUPS", 3, b"readonly", b"Describe the groups of a stream", b"read stream slow"),
+    sub(
+        b"CONSUMERS",
+        4,
+        b"readonly",
+        b"Describe the consumers of a group",
+        b"read stream slow",
+        syntax=b"key group",
+    ),
+    sub(b"GROUPS", 3, b"readonly", b"Describe the groups of a stream", b"read stream slow", syntax=b"key"),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands", b"stream slow"),
-    sub(b"STREAM", -3, b"readonly", b"Describe a stream", b"read stream slow"),
+    sub(
+        b"STREAM",
+        -3,
+        b"readonly",
+        b"Describe a stream",
+        b"read stream slow",
+        syntax=b"key [FULL [COUNT count]]",
+    ),
 )
 _SHOWN: Final = 10
 """Entries that FULL shows of each list when nothing else is said."""
