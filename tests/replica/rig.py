@@ -77,16 +77,16 @@ class Rig:
             self.sent += effects.messages
             self.finished += effects.finished
             self.published += [message.content for message in effects.published]
+            if effects.write is not None:
+                self.writing = effects.write
+                if self.prompt:
+                    self.persist()
             if effects.prefetch is not None:
                 self.prefetches.append(effects.prefetch)
                 if self.prompt_reads:
                     self.read()
                     continue
-            if effects.write is not None:
-                self.writing = effects.write
-                if self.prompt:
-                    self.persist()
-            elif not effects.again:
+            if effects.write is None and not effects.again:
                 return
         raise AssertionError("the replica never comes to rest")
 

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.errors import InvariantError, ProtocolError, StorageError
+from balsadb.kv.prefetch import Need
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica.prefetch import Prefetch
@@ -128,7 +129,7 @@ def test_a_read_of_cold_keys_that_fails_stops_the_node_unless_the_state_was_repl
     made.replica.prefetched = lambda prefetch, records: None
     done = loop.create_future()
     done.set_exception(StorageError("the state is closed"))
-    prefetch = Prefetch([b"k"], None, 0)
+    prefetch = Prefetch({b"k": Need.VALUE}, None, 0)
     if awaited:
         with pytest.raises(Stopped, match="closed"):
             made._prefetched(prefetch, done)
@@ -173,7 +174,7 @@ def reading(loop, monkeypatch):
         taken = []
         made.replica.prefetched = lambda prefetch, records: taken.append(len(records))
         state.threads.clear()
-        made._prefetch(Prefetch([b"k"] * keys, state, 0))
+        made._prefetch(Prefetch({b"%d" % key: Need.VALUE for key in range(keys)}, state, 0, 1))
         while not taken:
             loop.run_until_complete(asyncio.sleep(0.001))
         assert taken == [keys]

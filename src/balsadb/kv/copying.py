@@ -25,7 +25,7 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
         return False
     selected = space.database
     space.select(database)
-    former = space.get(to)
+    former = space.header(to)
     space.select(selected)
     if former is not None and not replace:
         return False

@@ -15,6 +15,9 @@ What was overwritten stays in its group until half of all is such waste, or less
 the groups are sifted, oldest first. So a few keys that are overwritten for ever need little memory, and never
 have to leave it.
 
+Of a long value that is not in memory a command may need the header alone (`kv.headers`). Those are kept
+apart, until the record itself is read or changed.
+
 A key that is set needs no look at the base, but the number of keys does: was it there? Of the keys that were
 set before `presence` remembers the most. The others are counted when their checkpoint is built
 (`Checkpoint.blind`).
@@ -36,6 +39,7 @@ from balsadb.kv.cell import Cell
 from balsadb.kv.checkpoint import SLICE_KEYS, Base, Checkpoint
 from balsadb.kv.deadlines import Deadlines
 from balsadb.kv.discarded import Discarded
+from balsadb.kv.headers import CACHED_BYTES_MAX, Headers, is_header
 from balsadb.kv.layers import Layer
 from balsadb.kv.merging import merged, outside
 from balsadb.kv.names import Range
@@ -153,6 +157,7 @@ class DeltaStore(Records):
         self._sifted_bytes = 0
         self._read: dict[bytes, Cell | None] = {}
         self._read_bytes = 0
+        self._headers = Headers()
         self.cleared = False
         """True when all keys were taken away since the newest checkpoint."""
         self._dropped: list[Range] = []
@@ -198,6 +203,21 @@ class DeltaStore(Records):
             cell = self._fetch(key)
         return None if cell is None else cell.value
 
+    def peek(self, key: bytes) -> Cell | None:
+        """Like `cell`, but of a long value that is not in memory only the header is kept and returned."""
+        cell = self._part(key).get(key, _MISSING)
+        if cell is not _MISSING:
+            return cell
+        if self.complete:
+            return None
+        cell = self._headers.cells.get(key)
+        if cell is not None:
+            return cell
+        record = self.base.get(key)
+        if record is not None and len(record[0]) > CACHED_BYTES_MAX:
+            return self._headers.add(key, record)
+        return self._remember(key, record)
+
     def known(self, key: bytes) -> Value | None:
         """Return the value of a key if it is there and in memory."""
         cell = self._part(key).get(key)
@@ -227,6 +247,8 @@ class DeltaStore(Records):
             return
         if former is _MISSING:
             self._resident_keys += 1
+            if not self.complete:
+                self._headers.discard(key)
         if former is None or (
             former is _MISSING and (self.complete or self.catching_up or not self._present.add(key))
         ):
@@ -271,7 +293,9 @@ class DeltaStore(Records):
     def remove(self, key: bytes) -> None:
         """Take a key away that is present."""
         part = self._part(key)
-        self._resident_keys += key not in part
+        if key not in part:
+            self._resident_keys += 1
+            self._headers.discard(key)
         part[key] = self._changes[key] = None
         self._count -= 1
         self.changed_bytes += len(key)
@@ -295,6 +319,7 @@ class DeltaStore(Records):
         self._layer = Layer(self._changes)
         self._sifted = None
         self._cached.clear()
+        self._headers = Headers()
         self._cached_bytes = self._cached_keys = self._read_bytes = self._count = 0
         self.forgotten += 1  # what is being read was there before
         self._clears += not self.cleared
@@ -400,8 +425,12 @@ class DeltaStore(Records):
         """Tell whether the record of a key, or that it is absent, is known without a look at the base."""
         return self.complete or key in self._part(key)
 
+    def has_header(self, key: bytes) -> bool:
+        """Tell whether `peek` needs no look at the base."""
+        return self.is_resident(key) or key in self._headers.cells
+
     def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], forgotten: int) -> None:
-        """Take records that were read from the base (rule R5), when `forgotten` was what is given.
+        """Take records or headers that were read from the base (rule R5), when `forgotten` was what is given.
 
         A key may have got a new record, been written and forgotten since; then what was read is too old. So
         it is when all keys were taken away and the base does not know it yet.
@@ -411,7 +440,10 @@ class DeltaStore(Records):
         # Found before any of them is taken, which may make others leave memory that were changed meanwhile.
         missing = [found for found in zip(keys, records, strict=True) if found[0] not in self._part(found[0])]
         for key, record in missing:
-            self._remember(key, record)
+            if record is not None and is_header(record):
+                self._headers.add(key, record)
+            else:
+                self._remember(key, record)
 
     def _fetch(self, key: bytes) -> Cell | None:
         # While memory is complete, a key that is not there needs no note of that.
@@ -420,6 +452,7 @@ class DeltaStore(Records):
     def _remember(self, key: bytes, record: Record | None) -> Cell | None:
         cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)
         self._part(key)[key] = self._read[key] = cell
+        self._headers.discard(key)
         self._resident_keys += 1
         self._read_bytes += len(key) + (0 if record is None else len(record[0])) + RECORD_MEMORY_BYTES
         # After every single record: a group that had more of them than `trim` forgets would let memory grow.

@@ -39,7 +39,7 @@ class Run:
         self.argv = argv
         self.reply: Reply = None
         self.before: dict[bytes, Record | None] = {}
-        """The records of its keys when it began."""
+        """The headers of its keys when it began."""
         self.seen: Any = None
         """What `_LOOKS` has for it saw then."""
 
@@ -91,9 +91,15 @@ def _set(run: Run) -> list[Event]:
     former = run.before[key]
     if (options.absent and former is not None) or (options.present and former is None):
         return []
-    if options.equal is not None and (former is None or former[0] != options.equal):
+    if options.equal is not None and run.seen != options.equal:
         return []
     return [(STRING, b"set", key), *([(GENERIC, b"expire", key)] if options.time is not None else [])]
+
+
+def _compared(space: Keyspace, argv: list[bytes]) -> pages.Value | None:
+    """Return the value of the key if a SET compares it."""
+    record = space.get(argv[1]) if _behind(b"IFEQ", argv) else None
+    return None if record is None else record[0]
 
 
 def _set_with_time(run: Run) -> list[Event]:
@@ -150,7 +156,7 @@ def _copy(run: Run) -> list[Event]:
 
 
 def _restore(run: Run) -> list[Event]:
-    if run.space.get(run.key) is not None:
+    if run.space.header(run.key) is not None:
         run.space.notify(NEW, b"new", run.key)
         run.space.notify(GENERIC, b"restore", run.key)
     elif run.before[run.key] is not None:
@@ -409,6 +415,7 @@ _BY_GROUP: Final = {
 _KINDS: Final = {name: GENERIC | NEW | _BY_GROUP.get(COMMANDS[name].group, STRING) for name in _TELLS}
 """Of which classes the events of each command are. A class that no client wants costs nothing."""
 _LOOKS: Final[dict[bytes, _Look]] = {
+    b"SET": _compared,
     b"SMOVE": _is_in_target,
     b"XADD": _length,
     **dict.fromkeys((b"ZADD", b"ZINCRBY", b"GEOADD"), _scores),
@@ -427,7 +434,7 @@ def run_telling(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     tell = _TELLS[command.name]
     run = Run(space, argv)
     for key in _keys(argv):
-        run.before[key] = space.get(key)
+        run.before[key] = space.header(key)
     look = _LOOKS.get(command.name)
     if look is not None:
         run.seen = look(space, argv)
@@ -452,7 +459,7 @@ def _publish(run: Run, events: list[Event]) -> None:
     came: dict[bytes, None] = {}
     gone: dict[bytes, None] = {}
     for key, former in run.before.items():
-        if (space.get(key) is None) != (former is None):
+        if (space.header(key) is None) != (former is None):
             (came if former is None else gone)[key] = None
     if not came and not gone:
         for kind, event, key in events:
@@ -480,6 +487,6 @@ def tell_misses(space: Keyspace, argv: list[bytes]) -> None:
     if command is not None and command.name != b"OBJECT":
         space.observed.reading = False  # the command looks, too
         for place in key_places(command.specs, argv):
-            if space.get(argv[place]) is None:
+            if space.header(argv[place]) is None:
                 space.notify(MISS, b"keymiss", argv[place])
         space.observed.reading = True

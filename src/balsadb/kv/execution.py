@@ -23,10 +23,10 @@ from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.databases import DATABASES
 from balsadb.kv.event_classes import MISS
 from balsadb.kv.events import run_telling, tell_misses
-from balsadb.kv.features import TYPES, UNSHARED
+from balsadb.kv.features import ROBUST, TYPES, UNSHARED
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.limits import CHANGE_BYTES_MAX, READS_BYTES_MAX, REPLY_BYTES_MAX
 from balsadb.kv.refusals import (
     BAD_TRANSACTION,
     NOT_A_READ,
@@ -38,6 +38,7 @@ from balsadb.kv.refusals import (
     READ_ONLY_SCRIPT,
     REPLY_TOO_LONG,
     REPLY_WITHHELD,
+    TOO_MUCH,
     TRANSACTION_TOO_LARGE,
     UNKNOWN_IN_SCRIPT,
     USES_NOT_COUNTED,
@@ -46,7 +47,8 @@ from balsadb.kv.refusals import (
     unknown_command,
     wrong_arity,
 )
-from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status, value_bytes
+from balsadb.kv.reply import Blocked, NullArray, Refusal, Reply, Status
+from balsadb.kv.reply_size import reply_bytes, value_bytes
 from balsadb.kv.table import COMMANDS, lookup
 
 _Runner: TypeAlias = tuple[Handler, int, int]
@@ -128,7 +130,7 @@ def run_batch(
     Each transaction gives one reply. A read stands before the command whose position it names, or after the
     transaction that this command is a part of.
     """
-    space.spent = 0
+    space.spent = space.read_bytes = 0
     replies: list[Reply] = []
     position = 0
     observed = space.observed
@@ -138,7 +140,9 @@ def run_batch(
     for slot, argv in reads:
         position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
         observed.reading = True
-        replies.append(run_read(space, argv))
+        reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
+        space.read_bytes += reply_bytes(reply)
+        replies.append(reply)
         observed.reading = False
         if stopwatch is not None:
             stopwatch.lap(argv)
@@ -410,14 +414,14 @@ def _find_inside(runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: R
 
 
 def _size(space: Keyspace, reply: Reply) -> int:
-    """Return `value_bytes`; for the usual replies without a call of what is not compiled."""
+    """Return what a reply counts for in an entry or a transaction (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
     if space.level < _TYPES:  # older members count no deeper
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
-    if isinstance(reply, list):
-        return sum(_size(space, item) for item in reply)
-    return 0 if reply is None or isinstance(reply, int) or type(reply) is _STATUS else value_bytes(reply)
+    if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
+        return 0
+    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply)  # short items take memory, too
 
 
 # ----------------------------------------------------------------------- reads

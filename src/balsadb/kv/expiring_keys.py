@@ -45,12 +45,13 @@ class ExpiringKeys:
 
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
         """Look at a record whose hint is due, in whatever database it is."""
-        space, record = self._space, self._store.get(name)
+        space, cell = self._space, self._store.peek(name)
         database = space.databases.find(generation_of(name))
-        if record is not None and database is not None:
+        if cell is not None and database is not None:
             space.select(database)
-            if not self._expire_key(name, record, deadline_ms, now_ms):
-                self._look_at_fields(name, record, now_ms)
+            header = cell.record()
+            if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(header[0], Collection):
+                self._look_at_fields(name, now_ms)
             space.select(0)
 
     def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
@@ -66,8 +67,8 @@ class ExpiringKeys:
             self._store.hint(make_hint(own_ms, name), True)
         return False
 
-    def _look_at_fields(self, name: bytes, record: Record, now_ms: int) -> None:
-        value = record[0]
+    def _look_at_fields(self, name: bytes, now_ms: int) -> None:
+        value = self._store.value(name)
         if isinstance(value, Collection) and has_deadlines(value):
             next_ms = Hash(self._space, value).next_deadline
             if next_ms > now_ms:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.account import AccountView, UsersView
+from balsadb.kv.cell import Cell
 from balsadb.kv.chance import Chance
 from balsadb.kv.cursors import Cursors
 from balsadb.kv.deadlines import make_hint
@@ -18,6 +19,7 @@ from balsadb.kv.digests import Digests
 from balsadb.kv.event_classes import FOLLOWED, KEYEVENT, KEYSPACE
 from balsadb.kv.features import TYPES
 from balsadb.kv.hashes import Hash, has_deadlines
+from balsadb.kv.headers import header_of
 from balsadb.kv.history import History
 from balsadb.kv.libraries import Libraries
 from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
@@ -39,6 +41,10 @@ if TYPE_CHECKING:
 _TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
 
 
+def _is_collection(cell: Cell | None) -> bool:
+    return cell is not None and isinstance(cell.value, Collection)
+
+
 class Keyspace(RecordSpace):
     """The keys while an entry is applied, or between entries for reads."""
 
@@ -57,6 +63,7 @@ class Keyspace(RecordSpace):
         "libraries",
         "luck",
         "observed",
+        "read_bytes",
         "scripting",
         "scripts",
         "sessions",
@@ -105,6 +112,8 @@ class Keyspace(RecordSpace):
         log."""
         self.spent = 0
         """Bytes written by the entry under way (rule S5)."""
+        self.read_bytes = 0
+        """Bytes of the replies to the reads that ride along with it. No part of the state."""
         self.steps: i64 = 0
         """What the scripts of a transaction have taken together."""
 
@@ -171,6 +180,14 @@ class Keyspace(RecordSpace):
         self.observed.count(record is not None)
         return record
 
+    def header(self, key: bytes) -> Record | None:
+        """Like `get`, but without a long value, whether that is in memory or not (`kv.headers`)."""
+        cell = self.records.peek(self.name(key))
+        if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
+            cell = None
+        self.observed.count(cell is not None)
+        return None if cell is None else header_of(cell.record())
+
     def string(self, key: bytes) -> StringRecord | None:
         """Return the record of a string, or None. Raises Refused when the key holds something else."""
         record = self.get(key)
@@ -192,7 +209,7 @@ class Keyspace(RecordSpace):
 
     def version(self, key: bytes) -> bytes:
         """Return what WATCH compares: the revision of a key's last change, or 0 when there is no key."""
-        record = self.get(key)
+        record = self.header(key)
         return b"0" if record is None else b"%d:%d" % (record[1], record[2])
 
     def write(self, key: bytes, value: bytes) -> Refusal | None:
@@ -210,7 +227,7 @@ class Keyspace(RecordSpace):
             direct is not None
             and key < FIRST_OTHER
             # Only a collection that is overwritten has to be counted off, with its pages.
-            and (self._plain or (not self._prefix and not isinstance(direct.value(key), Collection)))
+            and (self._plain or (not self._prefix and not _is_collection(direct.peek(key))))
         ):
             observed = self.observed
             if observed.every or observed.awaited:
@@ -239,10 +256,11 @@ class Keyspace(RecordSpace):
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
         """Set the record of a key, and give back what its former value takes besides."""
         if not self._plain and not self.databases.is_plain(self.database):
-            former = self.records.value(name)
-            if former is None:
+            cell = self.records.peek(name)
+            if cell is None:
                 self.databases.count_keys(self.database, 1)
             else:
+                former = cell.value
                 self._release(former, value)
                 if isinstance(former, Collection):
                     self.count_kind(former.kind, -1)
@@ -265,7 +283,7 @@ class Keyspace(RecordSpace):
     def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> Refusal | None:
         """Set a key that expires at a deadline, or never with 0; or return why not.
 
-        `former` is the record that `get` has found. With a deadline that has passed the key is gone at once.
+        `former` is what `get` or `header` has found. With a deadline that has passed the key is gone at once.
         """
         if self.is_due(deadline_ms):
             return None if former is None else self.remove_all({key: former})
@@ -314,7 +332,7 @@ class Keyspace(RecordSpace):
         return self.replace(key, value, former[3], former)
 
     def remove_all(self, former: dict[bytes, Record]) -> Refusal | None:
-        """Remove keys with the records that `get` has found, or none of them and return why."""
+        """Remove keys with what `get` or `header` has found, or none of them and return why."""
         spent = self.spent + sum(len(key) for key in former)
         if spent > CHANGE_BYTES_MAX:
             return OVER_BUDGET
@@ -328,7 +346,7 @@ class Keyspace(RecordSpace):
         size = len(record[0]) if isinstance(record[0], bytes) else 0
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
             return OVER_BUDGET  # before the first of two changes
-        refusal = self.replace(to, record[0], deadline_of(record), self.get(to))
+        refusal = self.replace(to, record[0], deadline_of(record), self.header(to))
         if refusal is None:
             self.remove(self.name(key), record, moved=True)
         return refusal
@@ -409,7 +427,7 @@ class Keyspace(RecordSpace):
 
     def drop(self, key: bytes) -> bool:
         """Take a key away if it is there; tell whether it was."""
-        record = self.get(key)
+        record = self.header(key)
         if record is not None:
             self.remove(self.name(key), record)
         return record is not None

@@ -16,6 +16,9 @@ CHANGE_BYTES_MAX: Final = 64 * 1024 * 1024
 """Keys and values that one log entry may write; commands past it are told to try again (rule S5)."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 """Bytes of all values in the one reply of a command or transaction; past it the command is refused."""
+READS_BYTES_MAX: Final = 256 * 1024 * 1024
+"""Bytes of the replies to reads that came together; those behind them are told to try again. It is more than
+one connection may have unread, and no part of the format: reads change nothing."""
 DIGESTS_KEPT: Final = 16
 """Digests that can still be asked for by their index (rule S8)."""
 SHOWN_BYTES_MAX: Final = 128

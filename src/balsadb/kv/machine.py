@@ -35,7 +35,7 @@ from balsadb.kv.memory import MemoryBase
 from balsadb.kv.names import NAMED, followed, is_followed, key_prefix, unquoted
 from balsadb.kv.observed import Observed
 from balsadb.kv.pages import LIST, SORTED_SET, Collection, Page
-from balsadb.kv.prefetch import cold_names
+from balsadb.kv.prefetch import Needs, cold_names
 from balsadb.kv.presence import Presence
 from balsadb.kv.records import Record
 from balsadb.kv.refusals import Refused
@@ -299,8 +299,8 @@ class StateMachine:
 
     @property
     def spent(self) -> int:
-        """Bytes of keys and values that the newest COMMANDS entry has written."""
-        return self._space.spent
+        """Bytes that the newest COMMANDS entry has written, and that its commands and reads have answered."""
+        return self._space.spent + self._space.read_bytes
 
     def take_steps(self) -> int:
         """Return what scripts have taken since this was called last."""
@@ -321,23 +321,28 @@ class StateMachine:
         return takes_long(self._space, commands)
 
     def cold_keys(
-        self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]] = (), batch: Batch | None = None
+        self,
+        payload: bytes,
+        reads: Sequence[tuple[int, list[bytes]]] = (),
+        batch: Batch | None = None,
+        needs: Needs | None = None,
     ) -> list[bytes]:
-        """Return the keys that a COMMANDS payload and its local slots look at and that are not in memory."""
+        """Return the keys that a COMMANDS payload and its local slots look at and that are not in memory, and
+        add them to `needs`."""
         batch = batch or decode_batch(payload)
         found: list[bytes] = []
         done = 0
         if batch is not None:
             for asker in batch.askers if isinstance(batch, SelectedBatch) else ():
-                found += cold_names(self._space, batch.commands[done : asker.start])
+                found += cold_names(self._space, batch.commands[done : asker.start], 0, needs)
                 done = asker.start + asker.count
-                found += cold_names(self._space, batch.commands[asker.start : done], asker.database)
-            found += cold_names(self._space, batch.commands[done:])
-        return found + self.cold_keys_of([argv for _, argv in reads])
+                found += cold_names(self._space, batch.commands[asker.start : done], asker.database, needs)
+            found += cold_names(self._space, batch.commands[done:], 0, needs)
+        return found + self.cold_keys_of([argv for _, argv in reads], needs)
 
-    def cold_keys_of(self, commands: Sequence[list[bytes]]) -> list[bytes]:
-        """Return the keys that reads look at and that are not in memory."""
-        return list(cold_names(self._space, commands))
+    def cold_keys_of(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
+        """Return the keys that reads look at and that are not in memory, and add them to `needs`."""
+        return cold_names(self._space, commands, 0, needs)
 
     @property
     def next_deadline_ms(self) -> int | None:
@@ -365,7 +370,7 @@ class StateMachine:
         if next_ms is None or next_ms > time_ms:
             return []
         due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
-        return [name for hint in due for name in split_hint(hint)[1] if not store.is_resident(name)]
+        return [name for hint in due for name in split_hint(hint)[1] if not store.has_header(name)]
 
     @property
     def observed(self) -> Observed:
@@ -383,8 +388,8 @@ class StateMachine:
 
     def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
         """Tell whether a record was changed behind a command of the log."""
-        record = None if is_followed(name) else self.store.get(name)
-        return record is not None and (record[1], record[2]) > revision
+        cell = None if is_followed(name) else self.store.peek(name)
+        return cell is not None and (cell.index, cell.position) > revision
 
     def offer(self, name: bytes) -> tuple[int, int]:
         """Return what kind of collection a record is, and how many commands that wait for such a one it can

@@ -44,8 +44,19 @@ class OverlayStore(Records):
             self._last_key, self._last_is_own = key, is_own
         return self._last
 
+    def peek(self, key: bytes) -> Cell | None:
+        """Like `cell`, but it may hold a header."""
+        if key is self._last_key:
+            return self._last
+        return (
+            self._changes[key] if len(self._changes) > 0 and key in self._changes else self._peek_behind(key)
+        )
+
     def _behind(self, key: bytes) -> Cell | None:
         return None if self._cleared else self._base.cell(key)
+
+    def _peek_behind(self, key: bytes) -> Cell | None:
+        return None if self._cleared else self._base.peek(key)
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key, or None."""
@@ -59,8 +70,8 @@ class OverlayStore(Records):
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
         """Set the record of a key."""
-        cell = self.cell(key)
-        if cell is not None and self._last_is_own:
+        cell = self.peek(key)
+        if cell is not None and (self._last_is_own if key is self._last_key else key in self._changes):
             cell.value, cell.index, cell.position, cell.deadline_ms = value, index, position, deadline_ms
             return
         if cell is None:
@@ -129,7 +140,7 @@ class OverlayStore(Records):
         for key, cell in self._changes.items():
             if cell is not None:
                 base.write(key, cell.value, cell.index, cell.position, cell.deadline_ms)
-            elif base.value(key) is not None:
+            elif base.peek(key) is not None:
                 base.remove(key)
         for ranges, count in self._dropped:
             base.drop(ranges, count)

@@ -4,12 +4,15 @@ Of most commands the words say it: the keys. What lies below a collection's root
 tell. For the most common commands `paths` says which they are. Any other one is tried against what is in
 memory, on an overlay that is thrown away; the page at which it fails is read, and it is tried again, once for
 each level of the tree at most.
+
+Many commands need no more of a key than its header (`kv.headers`), however long its value is.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from enum import IntEnum
+from typing import Final, TypeAlias
 
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
 from balsadb.kv.cell import Cell
@@ -23,6 +26,28 @@ from balsadb.kv.paths import missing_pages
 from balsadb.kv.refusals import Refused
 from balsadb.kv.table import COMMANDS, lookup
 
+
+class Need(IntEnum):
+    """How much of a record is needed; of two commands the greater need counts."""
+
+    HEADER = 0
+    UNKNOWN = 1
+    """A script names the key. Its value is read while there is room, and beyond that its header."""
+    VALUE = 2
+
+
+Needs: TypeAlias = dict[bytes, Need]
+"""By the names of records, in the order in which they are needed."""
+
+_HEADER: Final = Need.HEADER
+_UNKNOWN: Final = Need.UNKNOWN
+_VALUE: Final = Need.VALUE
+_WITHOUT_VALUES: Final = frozenset(
+    b"DEL UNLINK EXISTS TOUCH TYPE STRLEN TTL PTTL EXPIRETIME PEXPIRETIME RAFT.VERSIONS "
+    b"SETEX PSETEX SETNX MSET MSETNX".split()
+)
+"""Commands that look at the headers of their keys alone; most SETs do, and EXEC at what is watched."""
+_WITH_OLD_VALUE: Final = frozenset((b"GET", b"IFEQ"))
 _BLIND: Final = {b"MSET"}
 """Commands that overwrite their keys without a look at them; a SET without options is another."""
 
@@ -69,8 +94,23 @@ def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
     return argv[command.first_key : last + 1 : command.step]
 
 
-def cold_names(space: Keyspace, commands: Iterable[Sequence[bytes]], database: int = 0) -> list[bytes]:
-    """Return names of records that commands look at and that are not in memory; one may come twice."""
+def _need(argv: Sequence[bytes]) -> Need:
+    """Return how much a command that has keys needs of them."""
+    command = _LOOKING.get(argv[0]) or lookup(_inner(argv)[0])
+    if argv[0] in (EXEC, ONCE_EXEC) or command is None or command.name in _WITHOUT_VALUES:
+        return _HEADER
+    if command.name == b"SET":
+        return _VALUE if any(word[:5].upper() in _WITH_OLD_VALUE for word in _inner(argv)[3:]) else _HEADER
+    return _UNKNOWN if command.group == b"scripting" else _VALUE
+
+
+def cold_names(
+    space: Keyspace, commands: Iterable[Sequence[bytes]], database: int = 0, needs: Needs | None = None
+) -> list[bytes]:
+    """Return names of records that commands look at and that are not in memory; one may come twice.
+
+    They are added to `needs`, too.
+    """
     store = space.store
     found: list[bytes] = []
     if store.complete:
@@ -82,7 +122,16 @@ def cold_names(space: Keyspace, commands: Iterable[Sequence[bytes]], database: i
         space.select(chosen)
         names = [space.name(key) for key in _keys(argv, space.is_plain)]
         missing = [name for name in names if not store.is_resident(name)]
-        found += missing or _missing_pages(space, names, argv)
+        need = _need(argv) if missing else _VALUE
+        if need is not _VALUE:
+            missing = [name for name in missing if not store.has_header(name)]
+        if not missing and need is not _HEADER:
+            missing, need = _missing_pages(space, names, argv), _VALUE
+        found += missing
+        if needs is not None:
+            for name in missing:
+                if name not in needs or needs[name] < need:
+                    needs[name] = need
     space.select(0)
     return found
 
@@ -120,6 +169,11 @@ class _Resident(OverlayStore):
         if not self._store.is_resident(key):
             raise _Missing(key)
         return super()._behind(key)
+
+    def _peek_behind(self, key: bytes) -> Cell | None:
+        if not self._store.has_header(key):
+            raise _Missing(key)
+        return super()._peek_behind(key)
 
 
 def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:

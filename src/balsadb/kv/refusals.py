@@ -40,6 +40,7 @@ OVERFLOW: Final = Refusal(b"ERR increment or decrement would overflow")
 DECREMENT_OVERFLOW: Final = Refusal(b"ERR decrement would overflow")
 VALUE_TOO_LONG: Final = Refusal(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 KEY_TOO_LONG: Final = Refusal(b"ERR key exceeds maximum allowed size of %d bytes" % KEY_BYTES_MAX)
+TOO_MUCH: Final = Refusal(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
 REPLY_TOO_LONG: Final = Refusal(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
 OVER_BUDGET: Final = Refusal(
     b"TRYAGAIN one log entry can change no more, and others came first; nothing was done"

@@ -119,45 +119,11 @@ Reply: TypeAlias = (
 
 OK: Final = Status(b"OK")
 QUEUED: Final = Status(b"QUEUED")
-_PAIRED: Final = Mapping, Pairs, Keyed
-
-
-def value_bytes(reply: Reply) -> int:
-    """Return how many bytes the strings in a reply have."""
-    if isinstance(reply, bytes):
-        return len(reply)
-    if isinstance(reply, list):
-        return sum([len(item) if type(item) is bytes else value_bytes(item) for item in reply])
-    if isinstance(reply, Distinct):
-        return value_bytes(reply.items)
-    if isinstance(reply, _PAIRED):
-        return sum([value_bytes(key) + value_bytes(value) for key, value in reply.pairs])
-    return 0
 
 
 # -------------------------------------------------------------- replies that are kept
 
 _LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED = range(8)
-_ITEM_BYTES: Final = 16
-
-
-def reply_bytes(reply: Reply) -> int:
-    """Return what a reply counts for. All replicas must agree on it, so it follows from the value alone."""
-    match reply:
-        case bytes():
-            return _ITEM_BYTES + len(reply)
-        case Status() | Refusal():
-            return _ITEM_BYTES + len(reply.text)
-        case Text():
-            return _ITEM_BYTES + len(reply.text)
-        case list():
-            return _ITEM_BYTES + sum(map(reply_bytes, reply))
-        case Distinct():
-            return _ITEM_BYTES + sum(map(reply_bytes, reply.items))
-        case Mapping() | Pairs() | Keyed():
-            return _ITEM_BYTES + sum(reply_bytes(key) + reply_bytes(value) for key, value in reply.pairs)
-        case _:
-            return _ITEM_BYTES
 
 
 def encode_reply(reply: Reply) -> Any:

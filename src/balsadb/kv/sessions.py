@@ -47,7 +47,8 @@ from balsadb.kv.refusals import (
     USER_SESSIONS_FULL,
     USER_SESSIONS_TOO_LARGE,
 )
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply, decode_reply, encode_reply, reply_bytes
+from balsadb.kv.reply import OK, Mapping, Refusal, Reply, decode_reply, encode_reply
+from balsadb.kv.reply_size import reply_bytes
 from balsadb.kv.stored_session import StoredSession
 from balsadb.messagepack import Decoder
 
@@ -58,7 +59,7 @@ SMALL_REPLY_BYTES: Final = 512
 TTL_STEPS: Final = 16
 """Steps of a ttl from one power of two to the next."""
 _OK_BYTES: Final = reply_bytes(OK)
-"""Known beforehand: nearly all replies are this one, and `reply_bytes` is never compiled."""
+"""Known beforehand: nearly all replies are this one."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
 """Era of a session that is in no checkpoint of this process."""

@@ -31,6 +31,10 @@ class Records:
         """Return where the record of a key is, or None. It must not be changed, nor kept beyond a change."""
         raise NotImplementedError
 
+    def peek(self, key: bytes) -> Cell | None:
+        """Like `cell`, but it may hold a header (`kv.headers`): no long value comes into memory for it."""
+        raise NotImplementedError
+
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
         """Set the record of a key; a deadline of 0 is none."""
         raise NotImplementedError

@@ -14,8 +14,11 @@ from balsadb.kv.checkpoint import Base
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.event_classes import FOLLOWED, show_classes
 from balsadb.kv.features import TYPES
+from balsadb.kv.limits import READS_BYTES_MAX
 from balsadb.kv.machine import StateMachine
+from balsadb.kv.refusals import TOO_MUCH
 from balsadb.kv.reply import Reply
+from balsadb.kv.reply_size import reply_bytes
 from balsadb.kv.sessions import Sessions
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
@@ -32,7 +35,7 @@ from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.own_entries import OwnEntries
 from balsadb.replica.prefetch import Prefetcher
 from balsadb.replica.proposals import Payload, Proposals
-from balsadb.replica.refusals import TOO_MUCH, UNKNOWN
+from balsadb.replica.refusals import UNKNOWN
 from balsadb.replica.request import Command, Request
 from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
@@ -40,8 +43,7 @@ from balsadb.replica.waiters import Waiters
 _COMMANDS: Final = EntryKind.COMMANDS
 _STEP_BYTES: Final = 16
 """A step of a script takes as long as to write so much."""
-REPLIES_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Bytes of the replies to reads that came together; more than one connection may have unread anyway."""
+_READS_BYTES_MAX: Final = READS_BYTES_MAX  # an imported name is looked up each time, compiled or not
 
 
 class Executor:
@@ -80,6 +82,8 @@ class Executor:
         self.prefetcher = Prefetcher(machine, proposals, options)
         self.spent_bytes = 0
         """Bytes that the entries applied in this turn have written."""
+        self.answered_bytes = 0
+        """Bytes of the replies to the reads of this turn."""
         self.touched: list[Touched] = []
         """What this turn has done to keys, while clients track some."""
         self.missed = False
@@ -202,6 +206,9 @@ class Executor:
         if (stopwatch := self._observed.stopwatch) is not None:
             stopwatch.begin()
         while due:
+            if self.answered_bytes >= self._apply_bytes_max:
+                effects.again = True  # replies count against their clients' bounds when the turn has ended
+                return
             if not store.complete and not self.prefetcher.serve_reads(due):
                 return
             self.prefetcher.read_answered()
@@ -219,7 +226,9 @@ class Executor:
         machine.tell_time(request.clock_ms)
         request.seen_index = machine.applied_index
         if request.transaction:
-            self._requests.finish(request, [machine.read_transaction(request.commands)])
+            reply = machine.read_transaction(request.commands)
+            self.answered_bytes += reply_bytes(reply)
+            self._requests.finish(request, [reply])
             return
         replies = self._read_all(request.commands)
         if self._observed.reads:
@@ -238,16 +247,17 @@ class Executor:
         replies: list[Reply] = []
         size = 0
         for command in commands:
-            reply = machine.read(command) if size <= REPLIES_BYTES_MAX else TOO_MUCH
+            reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
             if type(reply) is bytes:
                 size += len(reply)
-            elif type(reply) is list:
-                size += sum(len(item) for item in reply if type(item) is bytes)
+            elif reply is not None:
+                size += reply_bytes(reply)
             replies.append(reply)
             if stopwatch is not None:
                 before, stopwatch.last = stopwatch.last, stopwatch.clock()
                 if stopwatch.last - before >= stopwatch.limit_ns:
                     stopwatch.note(command, stopwatch.last - before)
+        self.answered_bytes += size
         return replies
 
     # ------------------------------------------------------- checkpoints and other states

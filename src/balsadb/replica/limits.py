@@ -42,7 +42,7 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     queued_bytes_max: int = 64 * 1024 * 1024
     """Bytes of requests held by this node. Past it requests are refused with -TRYAGAIN."""
     apply_bytes_max: int = 4 * 1024 * 1024
-    """Bytes that the entries applied in one turn may write; one entry is always applied."""
+    """Bytes that the entries of one turn may write, and that its reads may answer; the last may exceed it."""
     checkpoint_keys_max: int = 65_536
     """Keys that may change before a checkpoint takes them (rule C1)."""
     checkpoint_bytes_max: int = 32 * 1024 * 1024
@@ -55,6 +55,9 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     shortened."""
     prefetch_keys_max: int = 4_096
     """Keys that are read from the disk at a time before what needs them runs (rule R5)."""
+    prefetch_bytes_max: int = 16 * 1024 * 1024
+    """Bytes of values that are read for the same entries or reads, and a few values more. Those whose values
+    are there run then, or else the first one, which reads the rest when it needs it."""
     prefetch_slices_max: int = 64
     """Slices of keys that are brought closer at a time before the scans that need them run."""
     read_questions_max: int = 64

@@ -2,16 +2,23 @@
 
 So neither an entry nor a read makes the event loop wait for the disk. This module says what is to be read;
 `server/runtime/prefetch.py` reads it.
+
+How long values are is not known before they are read. So a prefetch has room for some bytes and ends when
+that is used up. What has its keys by then runs before more is read, or one would push the other out of
+memory.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.checkpoint import Base
+from balsadb.kv.headers import is_header
 from balsadb.kv.machine import StateMachine
+from balsadb.kv.prefetch import Need, Needs
 from balsadb.kv.records import Record
 from balsadb.raft.entry import payload_of
 from balsadb.raft.types import Entry, EntryKind
@@ -27,17 +34,21 @@ tree. Keys that are missing then are read when they are needed."""
 class Prefetch:
     """Keys that are needed in memory before something can run (rule R5)."""
 
-    __slots__ = ("base", "forgotten", "hints", "keys", "slices")
+    __slots__ = ("base", "forgotten", "hints", "keys", "needs", "room", "slices")
 
     def __init__(
         self,
-        keys: list[bytes],
+        needs: Needs,
         base: Base,
         forgotten: int,
+        room: int = 0,
         hints: bytes | None = None,
         slices: tuple[tuple[bytes, int], ...] = (),
     ) -> None:
-        self.keys = keys
+        self.needs = needs
+        self.keys = list(needs)
+        self.room = room
+        """Bytes of values that may still be read. Past it only headers are, up to a value that is needed."""
         self.base = base
         """Where to read them."""
         self.forgotten = forgotten
@@ -65,6 +76,12 @@ class Prefetcher:
         """Entries up to here have had their keys read; what was forgotten again is read when it is needed."""
         self._rounds = 0
         """How often keys were read for what comes next."""
+        self._bytes = 0
+        """Bytes of the values that these rounds have brought."""
+        self._ends: list[int] = []
+        """For each entry or read for which keys are being read: how many keys it and those before need."""
+        self._first_index = 0
+        """Of the first of these entries."""
         self._hints_read = False
         """True when the hints that the next entry needs have been brought closer."""
         self._reads = 0
@@ -81,12 +98,25 @@ class Prefetcher:
     def forget_reads(self) -> None:
         """Note that no read is due any more."""
         self._reads = 0
+        if self._for_reads:
+            self._ends = []
 
     def take(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
-        """Take the records of keys that were wanted."""
-        if prefetch is self.under_way:
-            self.under_way = None
-            self._machine.store.prefetched(prefetch.keys, records, prefetch.forgotten)
+        """Take the records of the keys that were wanted, or of as many as there was room for."""
+        if prefetch is not self.under_way:
+            return
+        self.under_way = None
+        self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.forgotten)
+        if len(records) < len(prefetch.keys) and self._ends:
+            served = max(1, bisect_right(self._ends, len(records)))
+            self._rounds = 0
+            if self._for_reads:
+                self._reads = served
+            else:
+                self._index = self._first_index + served - 1
+        for record in records:
+            if record is not None and not is_header(record):
+                self._bytes += len(record[0])
 
     def serve_entries(self, entries: deque[Entry]) -> bool:
         """Have the keys read that the next entries need; tell whether the first may be applied."""
@@ -102,10 +132,12 @@ class Prefetcher:
             self._hints_read = not self._hints_read
             if self._hints_read:
                 self._for_reads = False
-                self.under_way = self.wanted = Prefetch([], self._machine.store.base, 0, start)
+                self.under_way = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
                 return False
             self._machine.store.deadlines.refill()
-        keys: list[bytes] = []
+        keys: Needs = {}
+        self._begin_round()
+        self._first_index = index
         count = 0
         time_ms = 0
         for entry in entries:
@@ -114,13 +146,17 @@ class Prefetcher:
                 payload = payload_of(entry)
                 own = self._proposals.find(payload)
                 if own is None:
-                    keys += self._machine.cold_keys(payload)
+                    self._machine.cold_keys(payload, (), None, keys)
                 else:
-                    keys += self._machine.cold_keys(payload, own.reads, own.batch)
+                    self._machine.cold_keys(payload, own.reads, own.batch, keys)
+            self._ends.append(len(keys))
             if len(keys) > self._options.prefetch_keys_max:
                 break
             self._index = entry.index
-        keys += self._machine.cold_due_keys(time_ms, count)
+        if due := self._machine.cold_due_keys(time_ms, count):
+            # They come first, since an entry begins with them.
+            wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
+            self._ends = [end + len(keys) - wanted for end in self._ends]
         self._rounds += 1
         if keys and self._rounds < ROUNDS_MAX:
             self._index = 0  # below a page that is read now there may be another one
@@ -138,11 +174,13 @@ class Prefetcher:
             return True
         if self.under_way is not None:
             return False
-        keys: list[bytes] = []
+        keys: Needs = {}
+        self._begin_round()
         slices: list[tuple[bytes, int]] = []
         count = 0
         for count, request in enumerate(due, 1):  # noqa: B007
-            keys += self._machine.cold_keys_of(request.commands)
+            self._machine.cold_keys_of(request.commands, keys)
+            self._ends.append(len(keys))
             slices += self._machine.cold_slices(request.commands)
             if len(keys) > self._options.prefetch_keys_max or slices:
                 break
@@ -155,10 +193,17 @@ class Prefetcher:
         self._for_reads = True
         return self._read(keys, tuple(slices[: self._options.prefetch_slices_max]))
 
-    def _read(self, keys: list[bytes], slices: tuple[tuple[bytes, int], ...] = ()) -> bool:
+    def _begin_round(self) -> None:
+        self._ends = []
+        if not self._rounds:
+            self._bytes = 0
+
+    def _read(self, keys: Needs, slices: tuple[tuple[bytes, int], ...] = ()) -> bool:
         if not keys and not slices:
             return True
         store = self._machine.store
-        wanted = list(dict.fromkeys(keys))[: self._options.prefetch_keys_max]
-        self.under_way = self.wanted = Prefetch(wanted, store.base, store.forgotten, None, slices)
+        if len(keys) > self._options.prefetch_keys_max:
+            keys = dict(list(keys.items())[: self._options.prefetch_keys_max])
+        room = self._options.prefetch_bytes_max - self._bytes
+        self.under_way = self.wanted = Prefetch(keys, store.base, store.forgotten, room, None, slices)
         return False

@@ -13,7 +13,6 @@ NOT_CONFIRMED: Final = Refusal(
     b"TRYAGAIN the leader could not be confirmed within the deadline; nothing was done"
 )
 NOT_APPLIED: Final = Refusal(b"TRYAGAIN the deadline passed and the command was certainly not applied")
-TOO_MUCH: Final = Refusal(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
 BUSY: Final = Refusal(b"TRYAGAIN this node holds too many requests; nothing was done")
 TOO_OLD: Final = Refusal(
     b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it"

@@ -492,7 +492,7 @@ class Replica:
         node, reads, machine = self.node, self._reads, self.machine
         requests, executor = self.requests, self._executor
         node.tell_time(wall_ms, now_ms)
-        executor.spent_bytes = 0
+        executor.spent_bytes = executor.answered_bytes = 0
         effects = Effects(requests.finished)
         acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
         for _ in range(READY_ROUNDS_MAX):

@@ -107,8 +107,10 @@ STALLED = "Write stall"
 """What it says then."""
 CHECKPOINT_BYTES_MAX = 1 << 34
 """With more in memory RocksDB would begin to write on its own, perhaps only a part of a checkpoint."""
+KEYS_AT_ONCE = 8
+"""Keys that are looked up in one call. RocksDB returns all their values, and each may have 8 MiB."""
 SLICE_BYTES = 4 * 1024 * 1024
-"""Values that a slice of keys passes by before it ends, however few keys it has."""
+"""Keys and values that a slice of keys passes by before it ends, however few keys it has."""
 _THREADS = "/proc/self/task"
 _ROCKSDB = b"rocksdb:"
 """With that the names of its threads begin."""
@@ -185,7 +187,8 @@ class StateStore:
 
     def count_present(self, keys: Sequence[bytes]) -> int:
         """Return how many of the keys are there."""
-        return len(keys) - self._find(keys).count(None)
+        starts = range(0, len(keys), KEYS_AT_ONCE)
+        return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         found: list[bytes | None] | None
@@ -231,7 +234,7 @@ class StateStore:
                 then = stored_name(key)
                 break
             record = cursor.value()
-            size += len(record)
+            size += len(key) + len(record)
             found.append((stored_name(key), decode_deadline(record)))
             cursor.next()
         self._do("read", cursor.status)

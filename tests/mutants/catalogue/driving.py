@@ -179,7 +179,7 @@ DRIVING = (
         100,
         (
             "kv.keyspace:Keyspace.version",
-            "record = self.get(key)",
+            "record = self.header(key)",
             "record = self.records.get(self.name(key))",
         ),
         focus=BULK,

@@ -11,7 +11,7 @@ from balsadb.kv.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.refusals import REPLY_TOO_LONG
-from balsadb.kv.reply import value_bytes
+from balsadb.kv.reply_size import value_bytes
 from balsadb.kv.streams import make_id, split_id
 
 SLICE: Final = 1_000

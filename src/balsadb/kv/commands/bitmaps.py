@@ -139,20 +139,22 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     if operation == b"NOT" and len(argv) > 4:
         return _NOT_ONE
-    values = [space.value(key) or b"" for key in argv[3:]]
-    size = max(map(len, values))
-    space.looked += size * len(values) // LOOKED_BYTES
-    first, *others = [int.from_bytes(value.ljust(size, b"\0"), "big") for value in values]
-    for other in others:
+    value = space.value(argv[3]) or b""
+    # One value at a time. With the first byte as the lowest, a shorter value goes on with zeros.
+    size, first = len(value), int.from_bytes(value, "little")
+    for key in argv[4:]:
+        value = space.value(key) or b""
+        size, other = max(size, len(value)), int.from_bytes(value, "little")
         first = (
             first & other if operation == b"AND" else first | other if operation == b"OR" else first ^ other
         )
+    space.looked += size * (len(argv) - 3) // LOOKED_BYTES
     if operation == b"NOT":
         first ^= (1 << 8 * size) - 1
     if not size:
         space.drop(argv[2])
         return 0
-    return space.write(argv[2], first.to_bytes(size, "big")) or size
+    return space.write(argv[2], first.to_bytes(size, "little")) or size
 
 
 # ------------------------------------------------------------------- BITFIELD

@@ -100,7 +100,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Make a key of what DUMP has returned, here or in a Redis."""
     options = _options(argv)
     key, payload = argv[1], argv[3]
-    if b"REPLACE" not in options and space.get(key) is not None:
+    if b"REPLACE" not in options and space.header(key) is not None:
         return _BUSY
     ttl = take_integer(argv[2])
     if ttl < 0:
@@ -145,7 +145,7 @@ def _store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None
     """Set a key to a value that expires at a deadline, or never with 0."""
     if isinstance(content, bytes) or space.is_due(deadline):
         value = content if isinstance(content, bytes) else b""
-        refusal = space.replace(key, value, deadline, space.get(key))
+        refusal = space.replace(key, value, deadline, space.header(key))
         if refusal is not None:
             raise Refused(refusal)
         return

@@ -26,7 +26,7 @@ def _set_with_time(unit_ms: int, command: bytes, space: Keyspace, argv: list[byt
     deadline = positive_deadline(space, argv[2], unit_ms, True, command)
     if isinstance(deadline, Refusal):
         return deadline
-    return space.replace(argv[1], argv[3], deadline, space.get(argv[1])) or OK
+    return space.replace(argv[1], argv[3], deadline, space.header(argv[1])) or OK
 
 
 def getex(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -141,7 +141,7 @@ def pexpiretime(space: Keyspace, argv: list[bytes]) -> int:
 
 
 def _deadline(space: Keyspace, key: bytes) -> int:
-    record = space.get(key)
+    record = space.header(key)
     return _NO_KEY if record is None else deadline_of(record) or _NO_DEADLINE
 
 

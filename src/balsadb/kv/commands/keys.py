@@ -18,14 +18,14 @@ STRING_TYPE: Final = TYPES[0]
 
 def delete(space: Keyspace, argv: list[bytes]) -> Reply:
     """DEL key [key ...]."""
-    former = {key: record for key in argv[1:] if (record := space.get(key)) is not None}
+    former = {key: record for key in argv[1:] if (record := space.header(key)) is not None}
     refusal = space.remove_all(former)
     return len(former) if refusal is None else refusal
 
 
 def exists(space: Keyspace, argv: list[bytes]) -> Reply:
     """EXISTS key [key ...]. A key named twice counts twice."""
-    return sum(space.get(key) is not None for key in argv[1:])
+    return sum(space.header(key) is not None for key in argv[1:])
 
 
 def dbsize(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -35,7 +35,7 @@ def dbsize(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def type_(space: Keyspace, argv: list[bytes]) -> Reply:
     """TYPE key."""
-    record = space.get(argv[1])
+    record = space.header(argv[1])
     return NO_TYPE if record is None else type_of(record[0])
 
 
@@ -52,9 +52,9 @@ def rename(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def renamenx(space: Keyspace, argv: list[bytes]) -> Reply:
     """RENAMENX key newkey."""
-    if space.get(argv[1]) is None:
+    if space.header(argv[1]) is None:
         return NO_SUCH_KEY
-    if space.get(argv[2]) is not None:
+    if space.header(argv[2]) is not None:
         return 0
     refusal = _move(space, argv[1], argv[2])
     return 1 if refusal is None else refusal

@@ -84,8 +84,8 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
-    record = space.records.get(space.name(key))  # no hit of a client's read
-    return record is not None and type_of(record[0]).text == kind
+    cell = space.records.peek(space.name(key))  # no hit of a client's read
+    return cell is not None and type_of(cell.value).text == kind
 
 
 def _cursor(text: bytes) -> int | None:

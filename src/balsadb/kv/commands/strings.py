@@ -8,8 +8,9 @@ from balsadb.kv.command import Command, Kind
 from balsadb.kv.commands.options import parse_options
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.pages import Collection
 from balsadb.kv.records import Record
-from balsadb.kv.refusals import REPLY_TOO_LONG, VALUE_TOO_LONG, Refused, wrong_arity
+from balsadb.kv.refusals import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, Refused, wrong_arity
 from balsadb.kv.reply import OK, Refusal, Reply
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
@@ -31,7 +32,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         former: Record | None = space.string(key)
         old = space.value(key)
     else:
-        former = space.get(key)  # of whatever type: it goes
+        former = space.header(key)  # of whatever type: it goes
     if (
         (options.absent and former is not None)
         or (options.present and former is None)
@@ -49,7 +50,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
     """SETNX key value."""
-    if space.get(argv[1]) is not None:
+    if space.header(argv[1]) is not None:
         return 0
     refusal = space.write(argv[1], argv[2])
     return 1 if refusal is None else refusal
@@ -89,7 +90,10 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def strlen(space: Keyspace, argv: list[bytes]) -> Reply:
     """STRLEN key."""
-    return len(space.value(argv[1]) or b"")
+    record = space.header(argv[1])
+    if record is None:
+        return 0
+    return WRONG_TYPE if isinstance(record[0], Collection) else len(record[0])
 
 
 def mget(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -104,8 +108,9 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         values.append(value)
         if value is not None:
             size += len(value)
-    # One key may stand here thousands of times, so a short command could ask for gigabytes.
-    return values if size <= REPLY_BYTES_MAX else REPLY_TOO_LONG
+            if size > REPLY_BYTES_MAX:
+                return REPLY_TOO_LONG  # a short command can ask for gigabytes
+    return values
 
 
 def mset(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -119,7 +124,7 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     """MSETNX key value [key value ...]."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"msetnx")
-    if any(space.get(key) is not None for key in argv[1::2]):
+    if any(space.header(key) is not None for key in argv[1::2]):
         return 0
     refusal = space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True)))
     return 1 if refusal is None else refusal

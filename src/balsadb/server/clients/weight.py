@@ -8,13 +8,9 @@ read.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
-from balsadb.kv.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status, Text
+from balsadb.kv.reply_size import ITEM_BYTES, held_bytes
 from balsadb.replica.request import Request
-
-REPLY_BYTES: Final = 16
-"""What a reply takes besides the bytes of its value, at least."""
 
 
 def unread_bytes(waiting: Iterable[bytes | Request]) -> int:
@@ -23,27 +19,7 @@ def unread_bytes(waiting: Iterable[bytes | Request]) -> int:
     size = 0
     for item in waiting:
         if isinstance(item, bytes):
-            size += REPLY_BYTES + len(item)
+            size += ITEM_BYTES + len(item)
         elif item.replies is not None:
-            size += sum(_weigh(reply, seen) for reply in item.replies)
+            size += sum(held_bytes(reply, seen) for reply in item.replies)
     return size
-
-
-def _weigh(reply: Reply, seen: set[int]) -> int:
-    match reply:
-        case bytes():
-            text = reply
-        case Status() | Refusal() | Text():
-            text = reply.text
-        case list():
-            return REPLY_BYTES + sum(_weigh(item, seen) for item in reply)
-        case Distinct():
-            return REPLY_BYTES + sum(_weigh(item, seen) for item in reply.items)
-        case Mapping() | Pairs():
-            return REPLY_BYTES + sum(_weigh(item, seen) for pair in reply.pairs for item in pair)
-        case _:
-            return REPLY_BYTES
-    if id(text) in seen:
-        return REPLY_BYTES
-    seen.add(id(text))
-    return REPLY_BYTES + len(text)

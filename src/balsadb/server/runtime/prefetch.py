@@ -5,13 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.deadlines import REFILL_HINTS
+from balsadb.kv.headers import CACHED_BYTES_MAX, header_of
+from balsadb.kv.prefetch import Need
 from balsadb.kv.records import Record
 from balsadb.replica.prefetch import Prefetch
+from balsadb.storage.state import KEYS_AT_ONCE
 
 SHORT_KEYS_MAX: Final = 64
 """Keys that are read in a millisecond when the system has their files in memory."""
-SOME_KEYS: Final = 8
-"""Keys that are read between two looks at the clock."""
+_HEADER: Final = Need.HEADER
+_VALUE: Final = Need.VALUE
 
 
 def is_short(prefetch: Prefetch) -> bool:
@@ -20,14 +23,24 @@ def is_short(prefetch: Prefetch) -> bool:
 
 
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
-    """Add the records of a few more keys to those of the first ones; tell whether that was all."""
-    done = len(records)
-    records += prefetch.base.get_many(prefetch.keys[done : done + SOME_KEYS])
+    """Add the records of a few more keys to those of the first ones; tell whether that was all, or all
+    that there is room for."""
+    keys = prefetch.keys[len(records) : len(records) + KEYS_AT_ONCE]
+    if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] is _VALUE:
+        return True
+    for key, record in zip(keys, prefetch.base.get_many(keys), strict=True):
+        if record is not None:
+            need, size = prefetch.needs[key], len(record[0])
+            if need is _VALUE or (prefetch.room > 0 and (need is not _HEADER or size <= CACHED_BYTES_MAX)):
+                prefetch.room -= size
+            else:
+                record = header_of(record)
+        records.append(record)
     return len(records) == len(prefetch.keys)
 
 
 def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record | None]:
-    """Return the records of all keys, given those of the first ones. The rest is only brought closer.
+    """Return the records of `read_some`, given the first ones. The rest is only brought closer.
 
     Hints and slices are read again where they are used, since there what was not written yet has to be
     merged in. The second time they are in RocksDB's memory.
@@ -36,5 +49,6 @@ def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record |
         prefetch.base.hints(prefetch.hints, REFILL_HINTS)
     for start, count in prefetch.slices:
         prefetch.base.slice(start, count)
-    records += prefetch.base.get_many(prefetch.keys[len(records) :])
+    while not read_some(prefetch, records):
+        pass
     return records
