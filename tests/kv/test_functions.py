@@ -152,7 +152,7 @@ def test_a_script_pays_for_what_its_commands_look_at(fed):
     for cheap in "'LINDEX', 'l', 5000", "'STRLEN', 's'", "'GETBIT', 's', 9":
         assert fed.do([b"EVAL", (loop % cheap).encode(), b"0"]) == b"done"
     for dear in "'LPOS', 'l', 'x'", "'BITCOUNT', 's'", "'SORT', 'l', 'LIMIT', 0, 1":
-        assert "took more than 4000000 steps" in fed.do([b"EVAL", (loop % dear).encode(), b"0"])
+        assert "more than 1000000 elements" in fed.do([b"EVAL", (loop % dear).encode(), b"0"])
 
 
 def test_a_dump_is_restored(fed):

@@ -14,7 +14,7 @@ from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.batch_content import Asker, SelectedAsker
 from balsadb.kv.command import Command, Handler, Kind
 from balsadb.kv.command_record import ONCE_WORDS, CommandRecord, checksum_of
-from balsadb.kv.commands import acl, scripting
+from balsadb.kv.commands import acl, memory, scripting
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ahead
@@ -484,6 +484,7 @@ def _without_uses(handler: Handler) -> Handler:
     return run
 
 
+READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
 READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
 for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
     if _name in READS:

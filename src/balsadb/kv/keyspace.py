@@ -26,7 +26,7 @@ from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, pages_of
 from balsadb.kv.observed import Observed, Publication
 from balsadb.kv.overlay import OverlayStore
-from balsadb.kv.pages import Collection, Leaf, Node, Page, Value, empty_leaf
+from balsadb.kv.pages import UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.records import Record, StringRecord, deadline_of
 from balsadb.kv.refusals import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
@@ -59,7 +59,6 @@ class Keyspace(RecordSpace):
         "events",
         "history",
         "inside",
-        "level",
         "libraries",
         "luck",
         "observed",
@@ -91,8 +90,6 @@ class Keyspace(RecordSpace):
         self.libraries = Libraries()
         self.scripting = 0
         """Not 0 while a script runs: 1 for one that may only read, 2 for any other."""
-        self.level = 0
-        """What all members know, as far as they have agreed on it (`kv.features`)."""
         self.ahead_ms = 0
         """How far log time is ahead of the true time, in which clients give and hear dates (rule S6)."""
         self.cursors = cursors or Cursors()
@@ -144,7 +141,7 @@ class Keyspace(RecordSpace):
         self.select(outer.database)
         self.index, self.position, self.asker = outer.index, outer.position, outer.asker
         self.level, self.ahead_ms, self.events = outer.level, outer.ahead_ms, outer.events
-        self.scripting = self.looked = self.spent = 0
+        self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
 
@@ -438,7 +435,7 @@ class Keyspace(RecordSpace):
         if collection.pages:
             self.records.drop([pages_of(self.generation, collection.birth)], collection.pages)
             self.count_pages(-collection.pages)
-        collection.birth = collection.pages = 0
+        collection.birth, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
         collection.roots[:] = [empty_leaf() for _ in range(trees)]
         collection.measure()
         return collection

@@ -46,19 +46,15 @@ class Libraries:
             return None
         library = self._read.get(kept.source)
         if library is None:
-            library = self._read[kept.source] = Library(kept.source)
+            library = self._read[kept.source] = Library(kept.source, kept=kept)
         return next(found for name, found in library.functions.items() if name.lower() == function)
 
-    def load(self, source: bytes, replace: bool) -> tuple[bytes, Libraries]:
+    def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
         """Return the name of a new library, and all with it. Raises Refused or LuaSyntaxError."""
         name, _ = split_library(source)
         if not replace and name in self:
             raise Refused(Refusal(b"ERR Library '%b' already exists" % name))
-        return name, self.join([self.read(source)], replace=True)
-
-    def read(self, source: bytes) -> Library:
-        """Read a library. Raises LuaSyntaxError."""
-        return self._read.get(source) or Library(source)
+        return name, self.join([Library(source, is_legacy)], replace=True)
 
     def join(self, new: Sequence[Library], replace: bool) -> Libraries:
         """Return all libraries and new ones, which may `replace` those of their names. Raises Refused."""

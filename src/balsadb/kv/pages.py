@@ -23,6 +23,8 @@ ITEM_BYTES: Final = 64
 """What an item takes in memory besides its bytes: two Python objects and their places in the lists."""
 PAGE_BYTES: Final = 256
 """The same for a page without items."""
+UNKNOWN: Final = -1
+"""Stands for `Collection.item_bytes` where they are not counted."""
 
 PATCH_SHARE: Final = 8
 """A leaf is written whole when its patch would have more than this part of its size. Each checkpoint writes
@@ -323,7 +325,7 @@ Node: TypeAlias = Leaf | Branch
 class Collection(Page):
     """The value of a key that is a hash, a list, a set, a sorted set or a stream."""
 
-    __slots__ = ("birth", "extra", "kind", "next_number", "pages", "roots")
+    __slots__ = ("birth", "extra", "item_bytes", "kind", "next_number", "pages", "roots")
 
     def __init__(self, kind: int, roots: list[Node], size: int = 0) -> None:
         """Make one, and measure it unless its size is known."""
@@ -336,6 +338,9 @@ class Collection(Page):
         """Number of the next page. None is used twice."""
         self.pages = 0
         """How many there are."""
+        self.item_bytes = UNKNOWN
+        """What the items of all its trees take. Counted while it has pages, if it got the first of them at
+        `features.ROBUST` or later."""
         self.extra = _NOTHING
         """What the kind keeps besides its items."""
         self.size = size
@@ -352,6 +357,7 @@ class Collection(Page):
         """Return a collection that can be changed while this one stays."""
         copy = Collection(self.kind, [root.copy() for root in self.roots], self.size)
         copy.birth, copy.next_number, copy.pages = self.birth, self.next_number, self.pages
+        copy.item_bytes = self.item_bytes
         if self.extra:
             copy.extra = _copied(self.extra)
         return copy
@@ -359,7 +365,8 @@ class Collection(Page):
     def plain(self) -> list[Any]:
         """Return what `encode` writes."""
         roots = [root.plain() for root in self.roots]
-        return [_COLLECTION, self.kind, roots, self.birth, self.next_number, self.pages, self.extra]
+        plain = [_COLLECTION, self.kind, roots, self.birth, self.next_number, self.pages, self.extra]
+        return plain if self.item_bytes == UNKNOWN else [*plain, self.item_bytes]
 
     @property
     def count(self) -> int:
@@ -392,9 +399,12 @@ def apply_patch(page: Value, patch: Value) -> Page:
 def _page(plain: list[Any]) -> Page:
     if plain[0] != _COLLECTION:
         return _node(plain)
-    _, kind, roots, birth, next_number, pages, extra = plain
+    _, kind, roots, birth, next_number, pages, extra = plain[:7]
     found = Collection(kind, [_node(root) for root in roots])
     found.birth, found.next_number, found.pages = birth, next_number, pages
+    if len(plain) > 7:
+        [item_bytes] = plain[7:]
+        found.item_bytes = item_bytes
     found.extra = extra or _NOTHING
     found.measure()
     return found

@@ -30,11 +30,14 @@ class RecordSpace:
         "databases",
         "generation",
         "index",
+        "legacy_looked",
+        "level",
         "log_time_ms",
         "looked",
         "now_ms",
         "position",
         "records",
+        "tree_looked",
     )
 
     def __init__(self, records: Records) -> None:
@@ -53,8 +56,14 @@ class RecordSpace:
         """Log index of the entry under way."""
         self.position: i64 = 0
         """Position of the running command in its batch. For a read: no record has a later one."""
+        self.level = 0
+        """What all members know, as far as they have agreed on it (`kv.features`)."""
         self.looked = 0
-        """Items that commands have looked at, so that a script can pay for them."""
+        """Items that commands have looked at outside of trees. They count towards a script's limits."""
+        self.tree_looked = 0
+        """The same in trees, from `features.ROBUST` on. It does not depend on how items lie in pages."""
+        self.legacy_looked = 0
+        """The same before that level, where pages count, too."""
 
     def select(self, database: int) -> None:
         """Let commands work on a database from now on."""

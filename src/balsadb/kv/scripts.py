@@ -83,8 +83,10 @@ class Scripts:
 
     def find(self, sha: bytes) -> Script | None:
         """Return a script that is known, ready to run. Raises LuaSyntaxError."""
+        if sha not in self._sources:
+            return None  # it may be compiled all the same: `for_trial`
         script = self._compiled.get(sha)
-        if script is None and sha in self._sources:
+        if script is None:
             script = self._compiled[sha] = Script(self._sources[sha][0])
         return script
 

@@ -22,6 +22,8 @@ _LENGTH: Final = struct.Struct(">I")
 PART_MAX: Final = 2**64 - 1
 NODE_ENTRIES: Final = 100
 """Entries that Redis keeps in a node of its tree. Approximate trimming removes whole nodes."""
+_NAMES_A_LOOK: Final = 16
+"""Groups or consumers whose names are compared in the time of a look at an item."""
 FIRST: Final = bytes(_ID.size)
 LAST: Final = b"\xff" * _ID.size
 
@@ -200,6 +202,7 @@ class Stream:
 
     def find_group(self, name: bytes) -> Group | None:
         """Return a group, or None."""
+        self.entries.count_looked(len(self.groups) // _NAMES_A_LOOK)
         for group in self.groups:
             if group[NAME] == name:
                 return Group(self._space, self._collection, group)
@@ -247,6 +250,7 @@ class Group:
 
     def find_consumer(self, name: bytes) -> list[Any] | None:
         """Return a consumer, or None; see `WHO` and its like."""
+        self.pending.count_looked(len(self.plain[CONSUMERS]) // _NAMES_A_LOOK)
         return next((consumer for consumer in self.plain[CONSUMERS] if consumer[WHO] == name), None)
 
     def take_consumer(self, name: bytes, now_ms: int) -> list[Any]:

@@ -18,10 +18,13 @@ from typing import Any, Final
 
 from balsadb.compiled import mypyc_attr
 from balsadb.errors import InvariantError
+from balsadb.kv.features import ROBUST
 from balsadb.kv.limits import REPLY_BYTES_MAX
 from balsadb.kv.names import page_name
 from balsadb.kv.pages import (
     ITEM_BYTES,
+    PAGE_BYTES,
+    UNKNOWN,
     Branch,
     Collection,
     Leaf,
@@ -40,6 +43,8 @@ BRANCH_ITEMS: Final = 128
 """Children of a branch."""
 NODE_BYTES: Final = 8 * 1024
 """Size of a node with more than one item."""
+_REMOVED_A_LOOK: Final = 16
+"""Items in a row whose removal counts as a look at one."""
 ROOT: Final = b""
 """Stands for the name of the root, which is no page."""
 
@@ -54,6 +59,7 @@ ABSENT: Final = _Absent()
 # An imported name is looked up each time, compiled or not.
 _left: Final = bisect_left
 _right: Final = bisect_right
+_UNKNOWN: Final = UNKNOWN
 
 _Path = list[tuple[bytes, int]]
 """From the root on: the name of each branch, and which child comes next."""
@@ -78,6 +84,7 @@ class Tree:
 
     def get(self, key: bytes) -> Any:
         """Return the value of a key, or ABSENT. That of a set's member is None."""
+        self._space.tree_looked += 1
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             node = self._page(self._child(node, _right(node.firsts, key) - 1))
@@ -88,6 +95,7 @@ class Tree:
 
     def rank(self, key: bytes) -> int:
         """Return how many items sort before a key, present or not."""
+        self._space.tree_looked += 1
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
@@ -99,23 +107,32 @@ class Tree:
 
     def at(self, position: int) -> tuple[bytes, Any]:
         """Return key and value of the item at a position that there is; the key of a list's item is empty."""
+        self._space.tree_looked += 1
         leaf, at = self._find(position)
         return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
 
     def chunks(self, start: int, count: int) -> Iterator[tuple[list[bytes], list[Any]]]:
-        """Yield keys and values of up to `count` items from a position on, those of one leaf at a time."""
+        """Yield keys and values of up to `count` items from a position on, those of one leaf at a time.
+
+        The caller tells `count_looked` what it has needed.
+        """
         count = min(count, len(self) - start)
         while count > 0:
             leaf, at = self._find(start)
             keys, values = leaf.keys[at : at + count], leaf.values[at : at + count]
             yield keys, values
             taken = len(keys) or len(values)
-            self._space.looked += taken
+            self._space.legacy_looked += taken
             start += taken
             count -= taken
 
+    def count_looked(self, count: int) -> None:
+        """Count items towards a script's limit, by a number that does not depend on pages."""
+        self._space.tree_looked += count
+
     def all_keys(self, start: int, count: int) -> list[bytes]:
         """Return the keys of items from a position on, however large the items are."""
+        self.count_looked(max(0, min(count, len(self) - start)))
         return [key for keys, _ in self.chunks(start, count) for key in keys]
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
@@ -138,6 +155,7 @@ class Tree:
         values: list[Any] = []
         left = len(self) - start
         left = left if count is None else min(left, count)
+        self.count_looked(max(0, left))
         taken = size = 0
         while taken < left:
             leaf, at = self._find(start + taken)
@@ -149,7 +167,7 @@ class Tree:
             keys += leaf.keys[at : at + left - taken]
             values += leaf.values[at : at + left - taken]
             taken = len(keys) or len(values)
-        self._space.looked += taken
+        self._space.legacy_looked += taken
         return keys, values
 
     def _find(self, position: int) -> tuple[Leaf, int]:
@@ -225,11 +243,13 @@ class Tree:
 
     def insert(self, position: int, value: Any) -> None:
         """Insert an item of a list before the one at a position, or behind the last one."""
+        self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
         """Set the value of the item at a position; return the former one."""
+        self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
         return self._replace(path, name, at, value)
 
@@ -237,13 +257,14 @@ class Tree:
         """Take the item at a position away; return its value."""
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
-        # Scripts pay for a look at it and for another one to remove it, on all replicas alike (rule S4).
-        self._space.looked += 1 + len(path)
+        self._space.tree_looked += 1
+        self._space.legacy_looked += 1 + len(path)  # a look at it, and another one to remove it
         self._cut_out(path, name, at, 1)
         return value
 
     def remove(self, position: int, count: int = 1) -> None:
         """Take items away, from a position on."""
+        self.count_looked(max(0, count) // _REMOVED_A_LOOK)
         while count > 0:
             path, name, leaf, at = self._path_at(position)
             some = min(count, leaf.count - at)
@@ -253,6 +274,7 @@ class Tree:
     # ------------------------------------------------------------------- inside
 
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
+        self._space.tree_looked += 1
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):
@@ -381,7 +403,7 @@ class Tree:
         return name
 
     def _page(self, name: bytes) -> Node:
-        self._space.looked += 1
+        self._space.legacy_looked += 1
         page = self._space.page(name)
         if isinstance(page, (Leaf, Branch)):  # compiled, a union here is made anew each time
             return page
@@ -407,6 +429,8 @@ class Tree:
 
     def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
         """Note that a leaf has changed, which had a size, and was `patchable` or not."""
+        if self._collection.item_bytes != _UNKNOWN:
+            self._collection.item_bytes += leaf.size - size
         if not name:
             self._collection.size += leaf.size - size
         elif patchable and not leaf.patchable:
@@ -427,6 +451,8 @@ class Tree:
         collection = self._collection
         if not collection.birth:
             collection.birth = self._space.bear()
+        if not collection.pages and self._space.level >= ROBUST:
+            collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
         number = collection.next_number
         collection.next_number += 1
         collection.pages += 1
@@ -438,6 +464,8 @@ class Tree:
         self._space.records.remove(name)
         self._space.count_pages(-1)
         self._collection.pages -= 1
+        if not self._collection.pages:
+            self._collection.item_bytes = _UNKNOWN
 
 
 def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:

@@ -76,9 +76,11 @@ def test_a_library_that_is_none_is_refused_in_the_words_of_redis(source, text):
     assert text in error.value.text.decode()
 
 
-def test_a_mistake_of_the_interpreter_refuses_the_library_and_stops_no_node(monkeypatch):
+def test_a_mistake_of_the_interpreter_refuses_a_library_in_a_legacy_run_only(monkeypatch):
     monkeypatch.setitem(NAMESPACE, "counted", lambda *_: {}[1])
     with pytest.raises(LuaSyntaxError, match="the interpreter has failed with KeyError"):
+        Library(HEAD + b"for i = 1, 2 do end", is_legacy=True)
+    with pytest.raises(KeyError):
         library(b"for i = 1, 2 do end")
 
 

@@ -112,21 +112,59 @@ def test_a_reply_has_an_end_though_one_string_may_stand_in_it_many_times(item):
     )
 
 
-def test_a_mistake_of_the_interpreter_ends_the_script_and_not_the_nodes():
+class Legacy(Commands):
+    def is_legacy(self) -> bool:
+        return True
+
+
+def failing(error: type[BaseException]):
     def fail(_: list[bytes]) -> object:
-        return {}[1]
+        raise error
 
+    return fail
+
+
+def test_a_mistake_of_the_interpreter_ends_a_legacy_run_with_an_error():
     with pytest.raises(ScriptError, match=r"^ERR the interpreter has failed with KeyError; nothing was done"):
-        Script(b"return pcall(redis.call, 'x')").run(Commands(fail), [], [])
+        Script(b"return pcall(redis.call, 'x')").run(Legacy(failing(KeyError)), [], [])
 
 
-def test_a_deep_call_is_the_same_wherever_the_interpreter_is_called_from():
-    source = b"local function f(n) if n == 0 then return 0 end return 1 + f(n - 1) end return f(1900)"
+CATCHING = {
+    "plain": b"f()",
+    "pcall": b"pcall(f)",
+    "handler of errors": b"xpcall(error, f)",
+    "coroutine": b"coroutine.resume(coroutine.create(f))",
+    "table": b"local t = setmetatable({}, {__call = f}) pcall(function () t() end)",
+    "metamethod": b"local t = setmetatable({}, {__index = f}) pcall(function () return t.a + 1 end)",
+    "reader": b"load(f)",
+}
 
-    def deeper(levels: int) -> object:
-        return deeper(levels - 1) if levels else run(source)
 
-    assert run(source) == deeper(300) == 1900
+@pytest.mark.parametrize("source", CATCHING.values(), ids=CATCHING)
+def test_no_script_catches_an_exception_of_python(source):
+    script, before = Script(b"local function f() redis.pcall('x') end " + source), sys.getrecursionlimit()
+    for error in RecursionError, MemoryError, TypeError, KeyError, OverflowError:
+        with pytest.raises(error):
+            script.run(Commands(failing(error)), [], [])
+    for error in RecursionError, MemoryError:
+        with pytest.raises(error):
+            script.run(Legacy(failing(error)), [], [])
+    assert sys.getrecursionlimit() == before
+
+
+@pytest.mark.parametrize(
+    ("value", "kind"), [(b"nil", b"nil"), (b"{}", b"table"), (b"setmetatable({}, {})", b"table")]
+)
+@pytest.mark.parametrize(
+    "caller",
+    [
+        b"coroutine.resume(coroutine.create(f))",
+        b"pcall(function () local t = setmetatable({}, {__call = f}) t() end)",
+    ],
+)
+def test_a_call_of_what_is_no_function_is_an_error_of_lua_everywhere(value, kind, caller):
+    source = b"local function f() local x = %b x() end return {%b}" % (value, caller)
+    assert run(source) == [None, b"user_script:1: attempt to call local 'x' (a %b value)" % kind]
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from typing import Final
 
 _TEXT_BYTES_MAX: Final = 8_192
 """Longer than any number that INCRBYFLOAT can have written."""
-_PIECE: Final = 1_000
-"""Digits that are converted at a time: Python refuses more than 4,300."""
+_PIECE: Final = 640
+"""Digits that are converted at a time: Python can be set to refuse more."""
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MIN: Final = -16_445
 """Of the last bit of the smallest number."""

@@ -8,8 +8,9 @@ from typing import Final
 from balsadb.kv.command import Kind
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
-from balsadb.kv.commands.scripting import NOT_BUSY
+from balsadb.kv.commands.scripting import NOT_BUSY, outside_of_scripts
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
+from balsadb.kv.features import ROBUST
 from balsadb.kv.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.libraries import LIBRARIES_FULL, Libraries
@@ -42,7 +43,7 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             return Refusal(b"ERR Unknown option given: " + shown(word))
-    name, space.libraries = space.libraries.load(argv[-1], replace=len(argv) > 3)
+    name, space.libraries = space.libraries.load(argv[-1], len(argv) > 3, space.level < ROBUST)
     return name
 
 
@@ -129,7 +130,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
         size += len(source)
         if size > LIBRARIES_BYTES_MAX:
             return LIBRARIES_FULL
-        found.append(space.libraries.read(source))
+        found.append(Library(source, space.level < ROBUST))
     former = Libraries() if policy == b"FLUSH" else space.libraries
     space.libraries = former.join(found, replace=policy == b"REPLACE")
     return OK
@@ -137,7 +138,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def function(space: Keyspace, argv: list[bytes]) -> Reply:
     """FUNCTION LOAD | DELETE | LIST | FLUSH | STATS | KILL | DUMP | RESTORE | HELP."""
-    name = subcommand_of(argv, FUNCTION)
+    name = outside_of_scripts(space, subcommand_of(argv, FUNCTION))
     if name != b"LOAD" and name != b"RESTORE":
         return _answer(space, name, argv)
     collects = gc.isenabled()

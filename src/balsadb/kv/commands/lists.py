@@ -373,6 +373,7 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
             if not backwards and len(found) >= most:
                 break
         start += len(values)
+    tree.count_looked(found[most - 1] + 1 if not backwards and 0 < most <= len(found) else passed)
     return found[::-1][:most] if backwards else found[:most]
 
 

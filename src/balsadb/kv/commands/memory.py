@@ -8,18 +8,20 @@ from balsadb.kv.command import Kind
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
-from balsadb.kv.features import UNSHARED
+from balsadb.kv.features import ROBUST, UNSHARED
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import NAME_BYTES_MAX
 from balsadb.kv.pages import Collection
 from balsadb.kv.refusals import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.reply import Reply, Status
-from balsadb.kv.tree import NODE_BYTES
+from balsadb.kv.sizes import LEAVES_MAX, LEAVES_MIN, size_of
 
 _server = Family("server")
 
 _RECORD_BYTES: Final = 64
 """What a key takes besides its bytes and its value, about."""
+_LEGACY_PAGE_BYTES: Final = 4_096
+"""What members before `features.ROBUST` count for each page."""
 MEMORY: Final = (
     sub(b"DOCTOR", 2, b"", b"Say what takes more of the node's memory than it should", level=UNSHARED),
     sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
@@ -38,7 +40,16 @@ OF_NODE: Final = frozenset(one.name for one in MEMORY if one.level == UNSHARED)
 
 
 def memory(space: Keyspace, argv: list[bytes]) -> Reply:
-    """MEMORY USAGE key [SAMPLES count]."""
+    """MEMORY USAGE key [SAMPLES count], as all members answer it."""
+    return _answer(space, argv, space.level < ROBUST)
+
+
+def unlogged_memory(space: Keyspace, argv: list[bytes]) -> Reply:
+    """The same between entries, where no other member has to agree."""
+    return _answer(space, argv, False)
+
+
+def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     if name == b"HELP":
         lines = [b"MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
@@ -59,7 +70,10 @@ def memory(space: Keyspace, argv: list[bytes]) -> Reply:
     value = record[0]
     size = _RECORD_BYTES + len(argv[2])
     if isinstance(value, Collection):
-        return size + value.size + value.pages * NODE_BYTES // 2  # pages are half full or more
+        if is_legacy:
+            return size + value.size + value.pages * _LEGACY_PAGE_BYTES
+        leaves = (take_integer(argv[4]) or LEAVES_MAX) if len(argv) > 3 else LEAVES_MIN
+        return size + size_of(space, value, leaves)
     assert isinstance(value, bytes)
     return size + len(value)
 

@@ -16,7 +16,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.numbers import integer
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.features import TYPES
+from balsadb.kv.features import ROBUST, TYPES
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import CHANGE_BYTES_MAX
 from balsadb.kv.lua.execution import Program, ScriptError
@@ -65,6 +65,7 @@ WRITES: Final = 2
 DIRECT: Final[dict[bytes, Command]] = {}
 """What a script that may write can always run, by name; `kv.execution` fills it from the table."""
 _TYPES: Final = TYPES
+_ROBUST: Final = ROBUST
 
 
 class _Exhausted(Exception):
@@ -114,8 +115,13 @@ class _Commands(Host):
     def is_ok(self, reply: object) -> bool:
         return reply is _OK
 
+    def is_legacy(self) -> bool:
+        return self._inner.level < _ROBUST
+
     def looked(self) -> int:
-        found, self._inner.looked = self._inner.looked, 0
+        inner = self._inner
+        found = inner.looked + (inner.legacy_looked if inner.level < _ROBUST else inner.tree_looked)
+        inner.looked = inner.tree_looked = inner.legacy_looked = 0
         return found
 
     def seed(self) -> int:
@@ -289,9 +295,17 @@ for _name, _handler, _first, _since, _what in (
     )
 
 
+def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
+    """Return a subcommand of SCRIPT or FUNCTION. Raises Refused in a script, as Redis does: to read a text
+    takes up to seconds, and no price of a command covers that."""
+    if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
+        raise Refused(NOT_IN_SCRIPT)
+    return subcommand
+
+
 def script(space: Keyspace, argv: list[bytes]) -> Reply:
     """SCRIPT LOAD script | EXISTS sha1 [sha1 ...] | FLUSH [ASYNC | SYNC] | KILL | DEBUG mode | HELP."""
-    match subcommand_of(argv, SCRIPT):
+    match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
             try:
                 return space.scripts.add(argv[2], loaded=True).sha

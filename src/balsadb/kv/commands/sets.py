@@ -9,6 +9,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.limits import LOOKUPS_MAX
 from balsadb.kv.pages import SET
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import Distinct, Refusal, Reply
@@ -170,6 +171,10 @@ def sscan(space: Keyspace, argv: list[bytes]) -> Reply:
 # ---------------------------------------------------------------- several sets
 
 
+_PASSED_BEYOND: Final = 64
+"""Members that are taken to be looked at behind the last one that was wanted."""
+
+
 def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> list[bytes]:
     """Return up to `most` members that all sets have."""
     trees = [find(space, key) for key in keys]
@@ -179,8 +184,10 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
     smallest, *others = sorted(present, key=len)
     check_items(len(smallest), command, b"smaller sets")
     found: list[bytes] = []
-    lookups = size = 0
-    for members, _ in smallest.chunks(0, len(smallest)):
+    lookups = size = passed = 0
+    before = space.tree_looked
+    for chunk, _ in smallest.chunks(0, len(smallest)):
+        members = chunk
         for tree in others:
             lookups += len(members)
             check_lookups(lookups, command)
@@ -190,9 +197,13 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         found += members
         size += sum(len(member) for member in members)
         check_reply(size)
-        if len(found) >= most:
-            break
-    return found[:most]
+        if len(found) >= most:  # where this leaf ends must not count for a script
+            passed = min(len(smallest), passed + chunk.index(found[most - 1]) + _PASSED_BEYOND)
+            space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
+            return found[:most]
+        passed += len(chunk)
+    smallest.count_looked(passed)
+    return found
 
 
 def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.lua.failure import LuaError
-from balsadb.kv.lua.limits import ITEM_STEPS, SHORT_BYTES_MAX, WORD_BYTES_MAX
+from balsadb.kv.lua.limits import (
+    FREE_WORDS,
+    ITEM_STEPS,
+    SHORT_BYTES_MAX,
+    WORD_BYTES_A_STEP,
+    WORD_BYTES_MAX,
+    WORD_STEPS,
+)
 from balsadb.kv.lua.numbers import number_word
 from balsadb.kv.lua.replies import error_table, from_reply
 from balsadb.kv.lua.run import Run
@@ -36,11 +43,17 @@ def _word_of_number(value: Value) -> bytes:
 
 
 def _ask(run: Run, words: list[bytes]) -> Any:
-    """Return the reply of a command, which costs as much as it looks at."""
+    """Return the reply of a command. Its price follows from its words, and from what is made of the reply."""
     if run.registered is not None:
         raise LuaError(error_table(b"ERR a library can't run commands while it loads"))
+    if run.is_legacy:
+        reply = run.host.call(words)
+        run.spend(ITEM_STEPS * run.host.looked())
+        return reply
+    steps = sum(len(word) for word in words) // WORD_BYTES_A_STEP
+    run.spend(steps + WORD_STEPS * (len(words) - FREE_WORDS) if len(words) > FREE_WORDS else steps)
     reply = run.host.call(words)
-    run.spend(ITEM_STEPS * run.host.looked())
+    run.look(run.host.looked())
     return reply
 
 

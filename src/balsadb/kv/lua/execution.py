@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any, Final
 
 from balsadb.kv.lua.environment import SCRIPT
@@ -10,11 +11,11 @@ from balsadb.kv.lua.generated import Globals
 from balsadb.kv.lua.host import Host
 from balsadb.kv.lua.library import coroutines
 from balsadb.kv.lua.library.base import caught, plain_text
-from balsadb.kv.lua.limits import LINE_STEPS, SOURCE_STEPS, STEPS_MAX
+from balsadb.kv.lua.limits import ITEM_STEPS, LINE_STEPS, SOURCE_STEPS, STEPS_MAX
 from balsadb.kv.lua.loader import Chunk
 from balsadb.kv.lua.numbers import to_string
 from balsadb.kv.lua.replies import to_reply
-from balsadb.kv.lua.run import Run
+from balsadb.kv.lua.run import FRAMES_MAX, Run
 from balsadb.kv.lua.values import TABLES, Function, GlobalTable, get
 
 
@@ -28,8 +29,10 @@ class ScriptError(Exception):
 
 
 MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
-"""What a mistake in the interpreter ends in. It is the same on all nodes, which would stop together, and at
-each start again. As nothing stays of a script that fails, they can go on."""
+"""What a bug in the interpreter or in a command ends in. A legacy run makes an error reply of it. Others let
+it pass: it may be this node's alone, and then the node must not decide by itself what the script did."""
+_get_recursion_limit: Final = sys.getrecursionlimit
+_set_recursion_limit: Final = sys.setrecursionlimit
 
 
 def mistake_text(error: Exception) -> bytes:
@@ -43,7 +46,7 @@ class Program:
     flags: frozenset[bytes] | None = None
     """What it says about itself; None for a script that says nothing."""
     steps = 0
-    """What its last run has taken,"""
+    """What its last run has taken, with the items that its commands looked at,"""
     longest = 0
     """and the longest one in this process."""
 
@@ -53,13 +56,17 @@ class Program:
 
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
         """Return its reply. Raises ScriptError."""
-        run = Run(host, steps)
+        run, limit = Run(host, steps), _get_recursion_limit()
+        _set_recursion_limit(limit + FRAMES_MAX)  # however deep the caller is
         try:
             return self.execute(run, keys, arguments)
         except MISTAKES as error:
+            if not run.is_legacy:
+                raise
             raise ScriptError(mistake_text(error)) from error
         finally:
-            self.steps = steps - run.steps
+            _set_recursion_limit(limit)
+            self.steps = steps - run.steps + ITEM_STEPS * run.looked
             if self.steps > self.longest:
                 self.longest = self.steps
 
@@ -83,9 +90,6 @@ def execute(run: Run, function: Function, name: bytes) -> Any:
         text = error_text(run, error)
         if place is not None:
             text += b" script: %b, on %b:%d." % (name, *place)
-    finally:
-        if run.recursion_limit:
-            run.end()
     raise ScriptError(text)
 
 

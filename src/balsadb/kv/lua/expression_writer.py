@@ -389,7 +389,7 @@ class ExpressionWriter:
         elif is_known:
             self.put(target + self.library_call(function, arguments, not target), site)
         else:
-            self.put(f"{target}{called}({', '.join(words)})", site)
+            self.put(f"{target}{callee(called)}({', '.join(words)})", site)
         return is_known and function in self.known.single
 
     def library_call(self, function: Value, arguments: list[str], is_statement: bool) -> str:
@@ -416,6 +416,11 @@ class ExpressionWriter:
             [f"{name} = again({self.module.slow(found)})"],
         )
         return name, text
+
+
+def callee(name: str) -> str:
+    """Return Python for what is called in the place of a value that may be a table."""
+    return f"({name} if type({name}) is not TableWithMetatable else function_of({name}))"
 
 
 def packed(values: Sequence[str]) -> str:

@@ -132,13 +132,26 @@ def wrong_type(position: int, expected: bytes, value: Value) -> LuaError:
     return bad_argument(position, b"%b expected, got %b" % (expected, TYPE_NAMES[type(value)]))
 
 
-def not_callable(found: TypeError) -> LuaError | None:
-    """Return the error of calling something that is no function, if Python's error was that."""
-    trace: TracebackType | None = found.__traceback__
-    while trace is not None and trace.tb_next is not None:
-        if trace.tb_next.tb_frame.f_code.co_name == "__call__":  # of a table that is no function
-            break
+def _failed_call(trace: TracebackType | None) -> TracebackType | None:
+    """Return the innermost step of a traceback, but for the functions that only pass a call on."""
+    found = None
+    while trace is not None:
+        if trace.tb_frame.f_code.co_name not in ("call_table", "invoke"):
+            found = trace
         trace = trace.tb_next
+    return found
+
+
+def _legacy_failed_call(trace: TracebackType | None) -> TracebackType | None:
+    """Do the same as release 0.3.0, which blames the outermost table that is called, and no coroutine."""
+    while trace and trace.tb_next and trace.tb_next.tb_frame.f_code.co_name != "call_table":
+        trace = trace.tb_next
+    return trace
+
+
+def not_callable(found: TypeError, is_legacy: bool) -> LuaError | None:
+    """Return the error of calling something that is no function, if Python's error was that."""
+    trace = (_legacy_failed_call if is_legacy else _failed_call)(found.__traceback__)
     if trace is None or trace.tb_frame.f_code.co_filename != GENERATED:
         return None
     frame = trace.tb_frame

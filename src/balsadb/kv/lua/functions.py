@@ -7,6 +7,7 @@ variables around it is gone after the call, on every node. Redis keeps it in the
 from __future__ import annotations
 
 import re
+import sys
 from typing import Any, Final
 
 from balsadb.kv.lua.arrays import array
@@ -18,7 +19,8 @@ from balsadb.kv.lua.library.registration import FLAGS, NAME, NAME_ERROR, Registe
 from balsadb.kv.lua.limits import STEPS_MAX
 from balsadb.kv.lua.loader import Chunk
 from balsadb.kv.lua.records import Described, Kept
-from balsadb.kv.lua.run import Run
+from balsadb.kv.lua.replies import error_table
+from balsadb.kv.lua.run import FRAMES_MAX, Run
 from balsadb.kv.lua.script import shebang
 from balsadb.kv.lua.values import Value
 
@@ -26,17 +28,33 @@ _TIMEOUT: Final = b"ERR FUNCTION LOAD timeout: the library took more than %d ste
 _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
 
 
+class _Loading(Host):
+    """The host of a library that loads."""
+
+    def __init__(self, is_legacy: bool) -> None:
+        self._is_legacy = is_legacy
+
+    def is_legacy(self) -> bool:
+        return self._is_legacy
+
+
 class Library:
     """A library that was read."""
 
-    def __init__(self, source: bytes) -> None:
-        """Read it. Raises LuaSyntaxError with the text of the reply."""
+    def __init__(self, source: bytes, is_legacy: bool = False, kept: Kept | None = None) -> None:
+        """Read it, and run it unless its functions were `kept`. Raises LuaSyntaxError with the reply."""
         name, text = split_library(source)
         try:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
-        run = Run(Host())
+        self.kept = kept or Kept(name, source, self._describe(_Loading(is_legacy)))
+        self.functions = {each.name: LibraryFunction(self, each) for each in self.kept.functions}
+
+    def _describe(self, host: Host) -> tuple[Described, ...]:
+        """Run the library's text, and return what it says of its functions. Raises LuaSyntaxError."""
+        run, limit = Run(host), sys.getrecursionlimit()
+        sys.setrecursionlimit(limit + FRAMES_MAX)
         try:
             found = self.register(run)
         except LimitExceeded:
@@ -44,14 +62,18 @@ class Library:
         except (LuaError, TypeError) as error:
             raise LuaSyntaxError(b"ERR Error registering functions: " + error_text(run, error)) from None
         except MISTAKES as error:
+            if not run.is_legacy:
+                raise
             raise LuaSyntaxError(mistake_text(error)) from error
         finally:
-            if run.recursion_limit:
-                run.end()
+            sys.setrecursionlimit(limit)
         if not found:
             raise LuaSyntaxError(b"ERR No functions registered")
-        self.functions = {each: LibraryFunction(self, each, function) for each, function in found.items()}
-        self.kept = Kept(name, source, tuple(function.described for function in self.functions.values()))
+        described = [
+            Described(name, one.description, tuple(flag for flag in FLAGS if flag in one.flags))
+            for name, one in found.items()
+        ]
+        return tuple(described)
 
     def register(self, run: Run) -> dict[bytes, Registered]:
         """Run the library's text, and return its functions by their names. Raises what a script can raise."""
@@ -69,19 +91,20 @@ class Library:
 class LibraryFunction(Program):
     """What FCALL runs."""
 
-    def __init__(self, library: Library, name: bytes, found: Registered) -> None:
+    def __init__(self, library: Library, described: Described) -> None:
         super().__init__()
-        self.flags = found.flags
-        self.described = Described(
-            name, found.description, tuple(flag for flag in FLAGS if flag in found.flags)
-        )
+        self.flags = frozenset(described.flags)
+        self.described = described
         self._library = library
 
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
         name = self.described.name
 
         def call(run: Run) -> Value:
-            return self._library.register(run)[name].function(run, array([*keys]), array([*arguments]))
+            found = self._library.register(run)
+            if name not in found and not run.is_legacy:  # the text has gone another way this time
+                raise LuaError(error_table(b"ERR Function not found"))
+            return found[name].function(run, array([*keys]), array([*arguments]))
 
         return execute(run, call, name)
 

@@ -17,11 +17,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.lua.expression_writer import NEW_STEPS, ExpressionWriter, is_constant, packed
+from balsadb.kv.lua.expression_writer import NEW_STEPS, ExpressionWriter, callee, is_constant, packed
 from balsadb.kv.lua.expressions import Constant, Expression, Store, Variable, is_countable
 from balsadb.kv.lua.failure import LuaSyntaxError, Site
 from balsadb.kv.lua.generated import LEAVE, Globals, Line, Module
-from balsadb.kv.lua.limits import LOOPS_MAX
+from balsadb.kv.lua.limits import DEPTH_MAX, LOOPS_MAX
 from balsadb.kv.lua.operations import ELEMENT_STEPS
 from balsadb.kv.lua.syntax import (
     Assignment,
@@ -93,7 +93,7 @@ class FunctionWriter(ExpressionWriter):
         ]
         head += [f"{name} = {place}" for place, name in self.words.items()]
         if self.counts_depth:
-            head += ["run.depth = depth = run.depth + 1", "if depth > run.depth_seen: run.deepen()"]
+            head += ["run.depth = depth = run.depth + 1", f"if depth > {DEPTH_MAX}: run.overflow()"]
         else:
             self.lines = [line for line in self.lines if line[1] != LEAVE]
         return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
@@ -381,7 +381,7 @@ class FunctionWriter(ExpressionWriter):
             start = self.enter_loop("while True:")
             site = Site(node.line, called=called)
             result = self.module.temporary()
-            self.put(f"{result} = {called}(run, {state_text}, {step})", site)
+            self.put(f"{result} = {callee(called)}(run, {state_text}, {step})", site)
             self.put(f"{', '.join(names)}, = adjust({len(names)}, *spread({result}))")
             self.put(f"if {names[0]} is None: break")
             self.put(f"{step} = {names[0]}")

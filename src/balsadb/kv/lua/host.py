@@ -46,6 +46,10 @@ class Host:
         """Tell whether a reply is known to say no more than OK."""
         return False
 
+    def is_legacy(self) -> bool:
+        """Tell whether a run must take the steps and give the errors of release 0.3.0, which runs it, too."""
+        return False
+
     def looked(self) -> int:
         """Return how many items commands have looked at since this was called last."""
         return 0

@@ -20,8 +20,12 @@ SHORT_BYTES_MAX: Final = 64
 """Strings up to here are paid for by the operation that makes them."""
 REST_A_STEP: Final = 8
 """Values of `...` that cost a step when they are handed on."""
+WORD_STEPS: Final = 2
+FREE_WORDS: Final = 4
+WORD_BYTES_A_STEP: Final = 128
+"""What each word of a command costs behind the first ones, and how many bytes of all words cost a step."""
 ITEM_STEPS: Final = 4
-"""What each item costs that a command looks at."""
+"""The commands of a run may look at one item for this many steps that it may take. A legacy run pays them."""
 DEPTH_MAX: Final = 2_000
 """Calls inside one another."""
 LIBRARY_CALL_DEPTH: Final = 10

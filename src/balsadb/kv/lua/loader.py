@@ -14,7 +14,7 @@ from balsadb.kv.lua.parser import Parser
 from balsadb.kv.lua.runtime import NAMESPACE
 from balsadb.kv.lua.values import Function
 
-_RECURSION_LIMIT: Final = 10_000
+_FRAMES_MAX: Final = 10_000
 """Reading takes some functions of Python for each of the levels that a text may have."""
 _CHANGING: Final = frozenset((b"_G", b"coroutine", b"getfenv", b"load", b"loadstring", b"setfenv"))
 """Global variables through which a script can change what the others mean, or stop functions in the
@@ -43,7 +43,7 @@ class Chunk:
         if len(source) > SOURCE_BYTES_MAX:
             raise LuaSyntaxError(b"%b:1: chunk has more than %d bytes" % (name, SOURCE_BYTES_MAX))
         limit = sys.getrecursionlimit()
-        sys.setrecursionlimit(max(limit, _RECURSION_LIMIT))
+        sys.setrecursionlimit(limit + _FRAMES_MAX)
         try:
             parser = Parser(source, name)
             main = parser.parse()

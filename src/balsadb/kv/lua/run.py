@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.lua.failure import LimitExceeded, runtime_error
 from balsadb.kv.lua.host import Host
-from balsadb.kv.lua.limits import BYTES_A_STEP, DEPTH_MAX, REPLY_BYTES_MAX, STEPS_MAX
+from balsadb.kv.lua.limits import BYTES_A_STEP, DEPTH_MAX, ITEM_STEPS, REPLY_BYTES_MAX, STEPS_MAX
 from balsadb.kv.lua.values import Function, Table, Value
 
 if TYPE_CHECKING:
@@ -17,10 +16,8 @@ if TYPE_CHECKING:
     from balsadb.kv.lua.library.json import Settings
     from balsadb.kv.lua.library.registration import Registered
 
-_DEPTH_AT_HAND: Final = 50
-"""Python has room for this many calls by default."""
-_FRAMES_A_CALL: Final = 12
-"""Functions of Python that one call of Lua may take, at the very most."""
+FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
+"""Python frames that a run may take: twelve for a call of Lua at most, and a pattern or a command on top."""
 
 
 class Notes:
@@ -56,14 +53,13 @@ class Run:
         self.host = host
         self.depth = 0
         """Calls inside one another."""
-        self.depth_seen = _DEPTH_AT_HAND
-        """Depth up to which Python has room."""
+        self.is_legacy = host.is_legacy()
+        self.looked = 0
+        """Items that its commands have looked at, unless it has paid steps for them."""
         self.answered = 0
         """Bytes of the strings in the reply."""
         self.resp3 = False
         """Whether the script has asked for replies as RESP3 has them."""
-        self.recursion_limit = 0
-        """What Python's was, if the run had to change it."""
         self.random: int | None = None
         """State of the random numbers, once there was one."""
         self.coroutine: Coroutine | None = None
@@ -84,6 +80,13 @@ class Run:
         if self.steps < 0:
             self.exhaust()
 
+    def look(self, items: int) -> None:
+        """Count items that a command has looked at. Its words and its reply may tell nothing of them."""
+        self.looked += items
+        if self.looked * ITEM_STEPS > self.steps_max:
+            text = b"ERR script ended because its commands looked at more than %d elements; nothing was done"
+            raise LimitExceeded(text % (self.steps_max // ITEM_STEPS))
+
     def answer(self, size: int) -> None:
         """Count strings of the reply."""
         self.answered += size
@@ -99,21 +102,12 @@ class Run:
     def enter(self, levels: int = 1) -> None:
         """Count a call, or something as deep."""
         self.depth += levels
-        if self.depth > self.depth_seen:
-            self.deepen()
-
-    def deepen(self) -> None:
-        """Make room for calls inside one another, or refuse it."""
         if self.depth > DEPTH_MAX:
-            raise runtime_error(b"stack overflow (more than %d calls inside one another)" % DEPTH_MAX)
-        if not self.recursion_limit:
-            self.recursion_limit = sys.getrecursionlimit()
-            sys.setrecursionlimit(self.recursion_limit + _FRAMES_A_CALL * DEPTH_MAX)
-        self.depth_seen = DEPTH_MAX
+            self.overflow()
 
-    def end(self) -> None:
-        """Give back what the run has changed of Python."""
-        sys.setrecursionlimit(self.recursion_limit)
+    def overflow(self) -> None:
+        """Refuse a call that is too deep."""
+        raise runtime_error(b"stack overflow (more than %d calls inside one another)" % DEPTH_MAX)
 
     @property
     def notes(self) -> Notes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from itertools import chain, count
+from types import FunctionType
 from typing import Any, Final
 
 from balsadb.kv.lua.arrays import array, length, ordered_keys
@@ -13,7 +14,18 @@ from balsadb.kv.lua.loops import counted
 from balsadb.kv.lua.numbers import COUNTED, number_of, number_text
 from balsadb.kv.lua.operations import is_true, modulo, put, raise_to, weigh
 from balsadb.kv.lua.run import Run
-from balsadb.kv.lua.values import ABSENT, FALSE, TABLES, TRUE, Again, Function, Table, Value, get
+from balsadb.kv.lua.values import (
+    ABSENT,
+    FALSE,
+    TABLES,
+    TRUE,
+    Again,
+    Function,
+    Table,
+    TableWithMetatable,
+    Value,
+    get,
+)
 
 _AGAIN_STEPS: Final = 40
 """What it costs that a quick way fails: Python's error takes a microsecond."""
@@ -29,6 +41,21 @@ def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Va
 def test_again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> bool:
     """Tell whether a condition holds."""
     return is_true(again(run, slow, *variables))
+
+
+def function_of(table: TableWithMetatable) -> Function:
+    """Return what is called for a table.
+
+    It has no `__call__`: Python runs that through C, and each version bounds the depth of C otherwise.
+    """
+
+    def call_table(run: Run, *arguments: Value) -> Value:
+        handler = get(table.metatable, b"__call")
+        if type(handler) is not FunctionType:
+            raise Again
+        return handler(run, table, *arguments)
+
+    return call_table
 
 
 # -------------------------------------------------------------------------- many values
@@ -108,13 +135,15 @@ def inherit(run: Run, function: Any, maker: Any) -> None:
         function.environment = found
 
 
-def invoke(run: Run, function: Function, *arguments: Value) -> Generator[Value, Value, Value]:
+def invoke(run: Run, function: Value, *arguments: Value) -> Generator[Value, Value, Value]:
     """Call a function from a coroutine, which it may suspend."""
     twin = getattr(function, "twin", None)
     if twin is not None:
         return (yield from twin(run, *arguments))
     if function is run.suspend:
         return (yield arguments)
+    if isinstance(function, TableWithMetatable):
+        function = function_of(function)
     return function(run, *arguments)
 
 
@@ -126,6 +155,7 @@ NAMESPACE: Final[dict[str, Any]] = {
     "NIL": None,
     "TRUE": TRUE,
     "Table": Table,
+    "TableWithMetatable": TableWithMetatable,
     "adjust": adjust,
     "again": again,
     "bytes": bytes,
@@ -133,6 +163,7 @@ NAMESPACE: Final[dict[str, Any]] = {
     "environment": environment,
     "extend": extend,
     "float": float,
+    "function_of": function_of,
     "inherit": inherit,
     "invoke": invoke,
     "ipairs_of": ipairs_of,

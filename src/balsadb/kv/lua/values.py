@@ -90,12 +90,6 @@ class TableWithMetatable(Table):
             raise Again
         dict.__setitem__(self, key, value)
 
-    def __call__(self, run: Any, *arguments: Value) -> Value:
-        handler = get(self.metatable, b"__call")
-        if type(handler) is not FunctionType:
-            raise Again
-        return handler(run, self, *arguments)
-
     def __eq__(self, other: object) -> bool:
         if self is other:
             return True

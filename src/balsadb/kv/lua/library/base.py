@@ -254,7 +254,9 @@ def tonumber(run: Run, value: Value = ABSENT, base: Value = ABSENT, *_: Value) -
     if digits.lower().strip(_DIGITS[:size]):
         return None
     run.spend_bytes(16 * len(digits))
-    number = min(int(digits[-4000:], size) if len(digits) < 4000 else 1 << 64, (1 << 64) - 1)
+    significant = digits.lstrip(b"0") or b"0"  # how many digits `int` takes is a setting of Python
+    fits = len(digits) < 4000 and len(significant) <= 64
+    number = min(int(significant, size) if fits else 1 << 64, (1 << 64) - 1)
     return float(-number % (1 << 64) if sign == b"-" and number < (1 << 64) - 1 else number)
 
 
@@ -292,7 +294,7 @@ def caught(run: Run, found: LuaError | TypeError) -> Value:
     """Return what an error is to the script that catches it. Other errors of Python go on."""
     run.steps -= _ERROR_STEPS
     if isinstance(found, TypeError):
-        uncalled = not_callable(found)
+        uncalled = not_callable(found, run.is_legacy)
         if uncalled is None:
             raise found
         found = uncalled

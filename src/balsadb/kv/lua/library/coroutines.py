@@ -21,12 +21,14 @@ from balsadb.kv.lua.values import ABSENT, FALSE, TRUE, TYPE_NAMES, Function, Val
 class Coroutine:
     """A function that can stop in the middle."""
 
-    __slots__ = ("function", "generator", "status")
+    __slots__ = ("depth", "function", "generator", "status")
 
     def __init__(self, function: Function) -> None:
         self.function = function
         self.generator: Generator[tuple[Value, ...], tuple[Value, ...], Value] | None = None
         self.status = b"suspended"
+        self.depth = 0
+        """Calls inside one another in which it was suspended. Python goes through all to resume it."""
 
 
 TYPE_NAMES[Coroutine] = b"thread"
@@ -48,14 +50,16 @@ def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[
         outer.status = b"normal"
     run.coroutine, coroutine.status = coroutine, b"running"
     try:
-        run.enter(LIBRARY_CALL_DEPTH)
-        run.spend(4)
+        run.enter(LIBRARY_CALL_DEPTH + coroutine.depth)
+        run.spend(4 + coroutine.depth // 2)
         if coroutine.generator is None:
             coroutine.generator = coroutine.function.twin(run, *values)  # type: ignore[attr-defined]
             given = next(coroutine.generator)
         else:
             given = coroutine.generator.send(values)
         coroutine.status = b"suspended"
+        if not run.is_legacy:
+            coroutine.depth = run.depth - depth - LIBRARY_CALL_DEPTH
         return True, given
     except StopIteration as end:
         coroutine.status = b"dead"
