@@ -181,7 +181,7 @@ CLIENT x
 ~ COMMAND LIST
 COMMAND LIST FILTERBY PATTERN mset
 COMMAND INFO nosuch
-COMMAND INFO get nosuch rename client|id
+COMMAND INFO get nosuch rename client|id xinfo|groups memory|usage xgroup|create
 ~ COMMAND INFO client
 ~ COMMAND DOCS get client
 COMMAND DOCS nosuch

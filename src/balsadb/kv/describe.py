@@ -30,17 +30,16 @@ def _subcommands(command: Command) -> Reply:
 
 
 def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
-    """Return the description of a subcommand. None of ours names keys at fixed places."""
+    """Return the description of a subcommand. One that takes a key has it where its container says."""
+    keyed = subcommand.syntax.startswith(b"key")
     return [
         b"%b|%b" % (container.name.lower(), subcommand.name.lower()),
         subcommand.arity,
         Distinct([Status(flag) for flag in subcommand.flags]),
-        0,
-        0,
-        0,
+        *((container.first_key, container.last_key, container.step) if keyed else (0, 0, 0)),
         Distinct([Status(b"@" + category) for category in subcommand.categories]),
         Distinct([]),
-        Distinct([]),
+        Distinct([_key_specification(spec) for spec in container.specs if keyed]),
         Distinct([]),
     ]
 

@@ -56,6 +56,22 @@ def test_info_of_a_subcommand_and_of_nothing(ask):
     assert entry in client[9]
 
 
+@pytest.mark.parametrize(
+    "name", ["object|encoding", "object|freq", "memory|usage", "xgroup|create", "xinfo|consumers"]
+)
+def test_info_of_a_subcommand_says_where_its_key_is(ask, name):
+    (entry,) = ask("COMMAND", "INFO", name)
+    assert entry[3:6] == [2, 2, 1]
+    assert [spec[b"begin_search"][b"spec"] for spec in entry[8]] == [{b"index": 2}]
+
+
+@pytest.mark.parametrize("name", ["object|help", "memory|stats", "client|setname", "script|load"])
+def test_info_of_a_subcommand_without_a_key_names_none(ask, name):
+    (entry,) = ask("COMMAND", "INFO", name)
+    assert entry[3:6] == [0, 0, 0]
+    assert not entry[8]
+
+
 def test_docs_have_a_summary(ask):
     docs = ask("COMMAND", "DOCS", "get", "nosuch", "client")
     assert list(docs) == [b"get", b"client"]
