@@ -1,4 +1,4 @@
-"""Clients that go away while a command of theirs waits: they must take nothing, and keep no place."""
+"""Clients whose command waits: they get their messages, and if they go away they take nothing."""
 
 from __future__ import annotations
 
@@ -61,5 +61,30 @@ def test_what_follows_a_command_that_waits_is_answered_behind_it_however_much_it
             expected = b"*2\r\n$1\r\nq\r\n$1\r\nb\r\n+OK\r\n" + 50 * (b"$%d\r\n%b\r\n" % (len(value), value))
             assert await asyncio.wait_for(reader.readexactly(len(expected)), 10) == expected
             writer.close()
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("blocked", [b"BLPOP q 0", b"XREAD BLOCK 0 STREAMS s $"])
+def test_invalidations_and_messages_reach_a_client_while_it_is_blocked(tmp_path, blocked):
+    async def scenario() -> None:
+        async with lone_node(tmp_path) as node, asyncio.timeout(30):
+            host, port = node.config.listen.split(":")
+            reader, writer = await asyncio.open_connection(host, int(port))
+            writer.write(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\nSUBSCRIBE news\r\n")
+            await reader.readuntil(b"news\r\n:1\r\n")
+            writer.write(blocked + b"\r\nECHO last\r\n")
+            while not node.replica.waiting:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            await redis(node, b"SET k v")
+            assert await reader.readuntil(b"k\r\n") == b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"
+            await redis(node, b"PUBLISH news a", b"PUBLISH news b")
+            message = b">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\n%b\r\n"
+            assert await reader.readuntil(b"b\r\n") == message % b"a" + message % b"b"
+            await redis(node, b"RPUSH q job", b"XADD s 1 f job")
+            assert b"job\r\n" in await reader.readuntil(b"last\r\n")
+            writer.close()
+            await writer.wait_closed()
 
     asyncio.run(scenario())

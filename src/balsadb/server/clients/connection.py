@@ -518,7 +518,7 @@ class ClientConnection(Client):
 
     def push(self, data: bytes) -> None:
         """Send the client something that it has subscribed to, behind what it was sent before."""
-        self._replies.items.append(data)
+        self._replies.push(data)
         if self._behind:
             self._unread += len(data)
             if self._unread > PUSHED_BYTES_MAX:

@@ -35,6 +35,18 @@ class ReplyQueue:
         """A request whose last answer decides what follows, such as a WATCH or a log-in, and what makes the
         client's reply of it, if anything does. The commands behind it wait."""
 
+    def push(self, data: bytes) -> None:
+        """Add a message that answers no command. It does not wait for a command that is blocked.
+
+        That command has read nothing yet, so its reply can't be older than a message that overtakes it.
+        """
+        items = self.items
+        last = items[-1] if items else None
+        if isinstance(last, Request) and last.waits and last.replies is None:
+            items.insert(len(items) - 1, data)
+        else:
+            items.append(data)
+
     def take(self, parts: list[bytes]) -> int:
         """Move what is ready to `parts`, until that is more than `OUTPUT_BYTES_HIGH`; return its bytes.
 
