@@ -77,6 +77,14 @@ def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command)
     assert read == []
 
 
+@pytest.mark.parametrize("command", ["LINDEX l", "LRANGE l", "ZRANGE z", "HGET h", "ZADD z", "LSET l"])
+def test_a_command_with_too_few_words_needs_no_page(base, command):
+    machine = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    argv = command.encode().split()
+    machine.read([b"TYPE", argv[1]])
+    assert machine.cold_keys_of([argv]) == []
+
+
 def test_pages_of_many_elements_are_read_together(base):
     """Not one after the other: there are only so many rounds."""
     fields = [b"f%07d" % number for number in range(0, 20_000, 500)]

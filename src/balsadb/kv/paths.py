@@ -94,8 +94,10 @@ def _range(
     which: int, words: int, space: Keyspace, collection: Collection, argv: list[bytes]
 ) -> list[bytes] | None:
     """For commands that read items by their positions, of which the last word is the last."""
+    if len(argv) != words:
+        return None
     first, last = integer(argv[2]), integer(argv[-1])
-    if first is None or last is None or len(argv) != words:
+    if first is None or last is None:
         return None
     tree = Tree(space, collection, which)
     start, count = slice_bounds(first, last, len(tree))
