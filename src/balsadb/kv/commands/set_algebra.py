@@ -10,14 +10,15 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_integer, take_score
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.sets import take_limit, without
 from balsadb.kv.commands.sorted_sets import reply_scored, store
 from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import SET, SORTED_SET, Collection
-from balsadb.kv.refusals import SYNTAX_ERROR, WRONG_TYPE, Refused
+from balsadb.kv.pages import SET, SORTED_SET
+from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import Refusal, Reply
 from balsadb.kv.scores import score_prefix
-from balsadb.kv.tree import ABSENT, Tree
+from balsadb.kv.tree import ABSENT
 
 _zset = Family("sorted-set")
 
@@ -37,27 +38,20 @@ _AGGREGATES: Final[dict[bytes, _Aggregate]] = {b"SUM": _add, b"MIN": min, b"MAX"
 class _Input:
     """One of the sorted sets, with its weight."""
 
-    __slots__ = ("scored", "tree", "weight")
+    __slots__ = ("operand", "scored", "weight")
 
-    def __init__(self, space: Keyspace, key: bytes) -> None:
-        record = space.get(key)
-        collection = None if record is None else record[0]
-        self.weight = 1.0
-        self.tree: Tree | None = None
+    def __init__(self, operand: Operand | None) -> None:
+        self.operand = operand
         """None for a key that is not there."""
-        self.scored = False
-        if collection is not None:
-            if not isinstance(collection, Collection) or collection.kind not in (SET, SORTED_SET):
-                raise Refused(WRONG_TYPE)
-            self.tree = Tree(space, collection)
-            self.scored = collection.kind == SORTED_SET
+        self.scored = operand is not None and operand.kind == SORTED_SET
+        self.weight = 1.0
 
     def __len__(self) -> int:
-        return 0 if self.tree is None else len(self.tree)
+        return 0 if self.operand is None else self.operand.count
 
     def score(self, member: bytes) -> float | None:
         """Return the weighted score of a member, or None."""
-        if self.tree is None or (found := self.tree.get(member)) is ABSENT:
+        if self.operand is None or (found := self.operand.tree().get(member)) is ABSENT:
             return None
         return self._weigh(found if self.scored else 1.0)
 
@@ -67,11 +61,16 @@ class _Input:
 
     def scored_members(self) -> _Scored:
         """Return all members with their weighted scores."""
-        if self.tree is None:
+        if self.operand is None:
             return []
+        tree = self.operand.tree()
         if self.scored:
-            return [(member, self._weigh(score)) for member, score in self.tree.item_range()]
-        return [(member, self._weigh(1.0)) for member in self.tree.key_range()]
+            return [(member, self._weigh(score)) for member, score in tree.item_range()]
+        return [(member, self._weigh(1.0)) for member in tree.key_range()]
+
+
+def _inputs(space: Keyspace, keys: list[bytes]) -> list[_Input]:
+    return [_Input(operand) for operand in find_operands(space, keys, (SET, SORTED_SET))]
 
 
 def _union(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
@@ -106,7 +105,7 @@ def _inter(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
 
 def _diff(inputs: list[_Input], _: _Aggregate) -> _Scored:
     scores = dict(inputs[0].scored_members())
-    left = without(list(scores), [one.tree for one in inputs[1:]], b"ZDIFF")
+    left = without(list(scores), [one.operand for one in inputs[1:]], b"ZDIFF")
     return [(member, scores[member]) for member in left]
 
 
@@ -131,7 +130,7 @@ def _combine(
     name = command.lower() + (b"store" if storing else b"")
     keys = _take_keys(argv, at, name)
     number, words = len(keys), argv[at + 1 + len(keys) :]
-    inputs = [_Input(space, key) for key in keys]
+    inputs = _inputs(space, keys)
     with_scores = False
     aggregate: _Aggregate = _add
     place = 0
@@ -200,7 +199,7 @@ for _command, _since, _what in (
 )
 def zintercard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return how many members all sorted sets have, counting up to a limit."""
-    inputs = [_Input(space, key) for key in _take_keys(argv, 1, b"zintercard")]
+    inputs = _inputs(space, _take_keys(argv, 1, b"zintercard"))
     limit = take_limit(argv, 2 + len(inputs))
     check_items(min(map(len, inputs)), b"ZINTERCARD", b"smaller sets")
     found = len(_inter(inputs, _add))

@@ -7,6 +7,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.drawing import draw, take_drawing
+from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.limits import LOOKUPS_MAX
@@ -175,22 +176,26 @@ _PASSED_BEYOND: Final = 64
 """Members that are taken to be looked at behind the last one that was wanted."""
 
 
+def _present(space: Keyspace, keys: list[bytes]) -> list[Operand]:
+    return [one for one in find_operands(space, keys, (SET,)) if one is not None]
+
+
 def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> list[bytes]:
     """Return up to `most` members that all sets have."""
-    trees = [find(space, key) for key in keys]
-    present = [tree for tree in trees if tree is not None]
-    if len(present) < len(trees):
+    present = _present(space, keys)
+    if len(present) < len(keys):
         return []
-    smallest, *others = sorted(present, key=len)
-    check_items(len(smallest), command, b"smaller sets")
+    smallest, *others = sorted(present, key=lambda one: one.count)
+    check_items(smallest.count, command, b"smaller sets")
     found: list[bytes] = []
     lookups = size = passed = 0
     before = space.tree_looked
-    for chunk, _ in smallest.chunks(0, len(smallest)):
+    for chunk, _ in smallest.tree().chunks(0, smallest.count):
         members = chunk
-        for tree in others:
+        for other in others:
             lookups += len(members)
             check_lookups(lookups, command)
+            tree = other.tree()
             members = [member for member in members if tree.get(member) is not ABSENT]
             if not members:
                 break
@@ -198,21 +203,21 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         size += sum(len(member) for member in members)
         check_reply(size)
         if len(found) >= most:  # where this leaf ends must not count for a script
-            passed = min(len(smallest), passed + chunk.index(found[most - 1]) + _PASSED_BEYOND)
+            passed = min(smallest.count, passed + chunk.index(found[most - 1]) + _PASSED_BEYOND)
             space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
             return found[:most]
         passed += len(chunk)
-    smallest.count_looked(passed)
+    space.tree_looked += passed
     return found
 
 
 def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
-    trees = [tree for key in keys if (tree := find(space, key)) is not None]
-    check_items(sum(map(len, trees)), command, b"SSCAN of each set")
+    present = _present(space, keys)
+    check_items(sum([one.count for one in present]), command, b"SSCAN of each set")
     found: set[bytes] = set()
     size = 0
-    for tree in trees:
-        new = [member for member in tree.key_range() if member not in found]
+    for one in present:
+        new = [member for member in one.tree().key_range() if member not in found]
         found.update(new)
         size += sum(len(member) for member in new)
         check_reply(size)
@@ -220,20 +225,21 @@ def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
 
 
 def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
-    first, *others = [find(space, key) for key in keys]
+    first, *others = find_operands(space, keys, (SET,))
     if first is None:
         return []
-    check_items(len(first), command, b"smaller sets")
-    return without(first.key_range(), others, command)
+    check_items(first.count, command, b"smaller sets")
+    return without(first.tree().key_range(), others, command)
 
 
-def without(members: list[bytes], trees: list[Tree | None], command: bytes) -> list[bytes]:
-    """Return the members that none of the trees has."""
+def without(members: list[bytes], others: list[Operand | None], command: bytes) -> list[bytes]:
+    """Return the members that none of the others has."""
     lookups = 0
-    for tree in trees:
-        if tree is not None:
+    for other in others:
+        if other is not None:
             lookups += len(members)
             check_lookups(lookups, command)
+            tree = other.tree()
             members = [member for member in members if tree.get(member) is ABSENT]
     return members
 
