@@ -77,6 +77,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Not a fault: a user comes and goes beside the other clients, see `users.py`."""
     types: bool = False
     """Not a fault: a client uses all types beside the other clients, see `types.py`."""
+    any_command: bool = False
+    """Not a fault: a client sends any command of the table beside the others, see `any_command.py`."""
     clerks: bool = False
     """Not a fault: programs use a Clerk beside the other clients, see `clerks.py`."""
     feeds: bool = False
@@ -102,6 +104,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     clerks = aside.random() < 0.15
     feeds = aside.random() < 0.2
     bulk = aside.random() < 0.08
+    any_command = aside.random() < 0.3
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -138,4 +141,5 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         clerks=clerks,
         feeds=feeds,
         bulk=bulk,
+        any_command=any_command,
     )

@@ -16,6 +16,7 @@ import msgspec
 from balsadb.sim.checkers.reduction import explain
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan
+from balsadb.sim.hangs import Hang, ending_hangs
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.trace import explaining
@@ -24,6 +25,8 @@ from balsadb.version import __version__
 
 GARBAGE_OBJECTS = 50_000
 """Objects that collect before a worker process looks for garbage."""
+HANG_FRAMES = 12
+"""How much of the stack is shown when simulated time stands still."""
 SEEDS_PER_JOB = 8
 """Seeds that a worker process runs before it reports."""
 
@@ -72,7 +75,12 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
     kind, problem = Kind.PASSED, ""
     failure: Exception | None = None
     try:
-        world.run()
+        with ending_hangs(lambda: world.scheduler.now_us):
+            world.run()
+    except Hang as hang:
+        stack = "".join(traceback.format_tb(hang.__traceback__, limit=-HANG_FRAMES)).rstrip()
+        kind, problem = Kind.LIVENESS, f"a turn never ends: {hang}\n{stack}"
+        failure = LivenessViolation(problem)
     except SafetyViolation as violation:
         kind, problem, failure = Kind.SAFETY, str(violation), violation
     except LivenessViolation as violation:

@@ -19,6 +19,7 @@ from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
 from balsadb.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.sim.any_command import AnyCommandClient
 from balsadb.sim.bulk import BulkClient
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
@@ -106,6 +107,10 @@ class World:
             self._add_types_clients()
         else:
             self._add_clients(rng)
+        if self.plan.any_command:
+            self.clients.append(
+                AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
+            )
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
         """When each server was asked last."""

@@ -1,0 +1,5 @@
+"""Random calls of every command of the table, for the simulator and for `tests/fuzz/commands/`."""
+
+from balsadb.sim.commands.generator import CALLABLE, CommandGenerator, is_repeatable
+
+__all__ = ["CALLABLE", "CommandGenerator", "is_repeatable"]

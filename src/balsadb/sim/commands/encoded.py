@@ -1,0 +1,65 @@
+"""Strings that commands read as a format of their own, HyperLogLogs and DUMP payloads, sound or damaged."""
+
+from __future__ import annotations
+
+import random
+from functools import cache
+from typing import Final
+
+from balsadb.kv.hyperloglog import REGISTERS
+from balsadb.kv.pages import LIST, SET
+from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.rdb.dumping import dump
+from balsadb.kv.rdb.payload import VERSION_MAX, seal, unseal
+
+_EDGE_BYTES: Final = b"\x00\x01\x3f\x40\x7f\x80\x81\xc0\xc3\xf0\xfe\xff"
+
+
+def damaged(data: bytes, rng: random.Random) -> bytes:
+    """Return a string in which some bytes are changed, added or missing."""
+    changed = bytearray(data)
+    for _ in range(rng.choice((1, 1, 2, 4))):
+        at = rng.randrange(min(len(changed), rng.choice((20, len(changed)))) + 1)
+        byte = bytes([rng.choice((rng.choice(_EDGE_BYTES), rng.randrange(256)))])
+        length = rng.choice((1, 1, 1, 8))
+        match rng.randrange(6):
+            case 0:
+                changed[at:at] = byte * length
+            case 1:
+                del changed[at : at + rng.choice((length, len(changed)))]
+            case _:
+                changed[at : at + length] = byte * len(changed[at : at + length])
+    return bytes(changed)
+
+
+def draw_hyperloglog(rng: random.Random) -> bytes:
+    """Return a HyperLogLog whose registers are random or all alike, with any cached count."""
+    count = rng.choice((bytes(7) + b"\x80", rng.randbytes(8)))
+    if rng.random() < 0.5:
+        rank = rng.choice((0, 1, 50, 51, 52, 63, rng.randrange(64)))
+        four = (rank * 0o1010101).to_bytes(3, "little") if rng.random() < 0.8 else rng.randbytes(3)
+        value = b"HYLL\x00\x00\x00\x00" + count + four * (REGISTERS // 4)
+    else:
+        runs = bytes([rng.randrange(0x80, 0x100) for _ in range(rng.choice((0, 3, 200)))])
+        zeros = REGISTERS - sum(1 + run % 4 for run in runs)
+        value = b"HYLL\x01\x00\x00\x00" + count + runs + (0x4000 + zeros - 1).to_bytes(2, "big")
+    return damaged(value, rng) if rng.random() < 0.3 else value
+
+
+def damaged_payload(payload: bytes, rng: random.Random) -> bytes:
+    """Return a DUMP payload with other bytes under a checksum that fits them."""
+    return seal(damaged(unseal(payload), rng), VERSION_MAX)
+
+
+@cache
+def first_payloads() -> tuple[bytes, ...]:
+    """Return DUMP payloads to begin with; replies bring others."""
+    names = [b"m%d" % number for number in range(5)]
+    contents: list[Content] = [
+        b"12",
+        Elements(LIST, names),
+        Elements(SET, names),
+        Scores(dict.fromkeys(names, 1.5)),
+        Fields(dict.fromkeys(names, b"v"), {names[0]: 2**41}),
+    ]
+    return tuple(dump(content) for content in contents)

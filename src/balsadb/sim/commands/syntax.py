@@ -1,0 +1,104 @@
+"""Reads the syntax of a command as the table has it, and draws sequences of words that follow it.
+
+NX            a keyword: itself
+seconds       a placeholder, for which the caller puts a value
+[a b]         may be left out
+[a b ...]     may stand several times
+A x | B y z   one of them, each with the placeholders behind it
+A | B x       one of them, then x; but in `[A | B x]` x belongs to B
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from dataclasses import dataclass
+from functools import cache
+from typing import Final, TypeAlias
+
+_UNITS: Final = "M | KM | FT | MI"
+"""A choice that stands inside of other choices, without brackets. It is read as the placeholder `unit`."""
+
+
+@dataclass(frozen=True)
+class _Optional:
+    parts: tuple[_Part, ...]
+    repeats: bool
+
+
+@dataclass(frozen=True)
+class _Choice:
+    ways: tuple[tuple[_Part, ...], ...]
+
+
+_Part: TypeAlias = str | _Optional | _Choice
+
+
+def is_placeholder(word: object) -> bool:
+    """Tell whether a word of a syntax stands for a value."""
+    return isinstance(word, str) and word[0].islower()
+
+
+def draw_words(syntax: bytes, rng: random.Random, width: int) -> list[str]:
+    """Return keywords and placeholders. What may be repeated stands `width` times, so that lists match."""
+    return _draw(_parse(syntax), rng, width)
+
+
+def _draw(parts: tuple[_Part, ...], rng: random.Random, width: int) -> list[str]:
+    words: list[str] = []
+    for part in parts:
+        if isinstance(part, str):
+            words.append(part)
+        elif isinstance(part, _Choice):
+            words += _draw(rng.choice(part.ways), rng, width)
+        elif part.repeats:
+            stands = tuple(words[-len(part.parts) :]) == part.parts
+            for _ in range(width - stands):
+                words += _draw(part.parts, rng, width)
+        elif rng.random() < (0.7 if is_placeholder(part.parts[0]) else 0.35):
+            words += _draw(part.parts, rng, width)
+    return words
+
+
+@cache
+def _parse(syntax: bytes) -> tuple[_Part, ...]:
+    tokens = re.findall(r"[][]|[^][ ]+", syntax.decode().replace(_UNITS, "unit"))
+    return _with_choices(_nested(tokens[::-1]), False)
+
+
+def _nested(tokens: list[str]) -> list[_Part]:
+    """Take tokens from the end of a list, up to the bracket that closes."""
+    parts: list[_Part] = []
+    while tokens and (token := tokens.pop()) != "]":
+        if token == "[":
+            inner = _nested(tokens)
+            repeats = inner[-1] == "..."
+            parts.append(_Optional(_with_choices(inner[:-1] if repeats else inner, True), repeats))
+        else:
+            parts.append(token)
+    return parts
+
+
+def _with_choices(parts: list[_Part], bracketed: bool) -> tuple[_Part, ...]:
+    if "|" not in parts:
+        return tuple(parts)
+    bar = parts.index("|")
+    if isinstance(parts[bar + 1], _Optional):  # `A x | [B] C`: the bar divides all of it
+        return (_Choice((tuple(parts[:bar]), _with_choices(parts[bar + 1 :], False))),)
+    start = bar - 1
+    if not is_placeholder(parts[bar + 1]) and str(parts[bar + 1]).isalpha():
+        while start and is_placeholder(parts[start]):
+            start -= 1
+    ways, end = [tuple(parts[start:bar])], bar
+    while end < len(parts) and parts[end] == "|" and isinstance(parts[end + 1], str):
+        first = end = end + 1
+        end += 1
+        while end < len(parts) and is_placeholder(parts[end]):
+            end += 1
+        ways.append(tuple(parts[first:end]))
+    rest = parts[end:]
+    if rest[:1] == ["|"]:
+        return (*parts[:start], _Choice((*ways, _with_choices(rest[1:], False))))
+    if all(len(way) == 1 for way in ways[:-1]) and not (bracketed and not start and not rest):
+        rest, ways[-1] = [*ways[-1][1:], *rest], ways[-1][:1]
+    return (*parts[:start], _Choice(tuple(ways)), *_with_choices(rest, False))
