@@ -23,7 +23,8 @@ USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
 # The tests of the compiled package. The other folders put test doubles in the place of compiled classes.
 COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp kv/lua kv/test_*against_redis.py \
 	kv/test_determinism.py kv/test_dumps.py kv/test_events.py kv/test_functions.py kv/test_subsequences.py \
-	server/test_native_disk.py server/test_operators.py deploy/test_native.py)
+	server/test_native_disk.py server/test_operators.py deploy/test_native.py \
+	fuzz/commands)
 
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
@@ -108,9 +109,11 @@ programs: $(TOOLS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)
 	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
 
-# Hostile input for every decoder, SECONDS each (20), or INPUTS each. TARGET="resp_requests peer_frames" chooses.
-fuzz: $(TEST)
-	PYTHONPATH=tests $(BIN)/python -m fuzz $(TARGET) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS))
+# Bad input for the state machine and every decoder, SECONDS each (20), or INPUTS each, from SEED on.
+# TARGET="commands peer_frames" chooses, and BUILD=native takes the compiled package.
+fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(TEST))
+	PYTHONPATH=tests $(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python -m fuzz $(TARGET) \
+		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS)) $(if $(SEED),--seed $(SEED))
 
 # The documentation as a site in site/built/, with search; `zensical serve` in site/ shows it while one writes.
 site: $(TOOLS)

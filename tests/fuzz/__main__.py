@@ -3,9 +3,11 @@
     PYTHONPATH=tests python -m fuzz resp_requests --inputs 10000000
     PYTHONPATH=tests python -m fuzz --seconds 60            # every target for a minute
     PYTHONPATH=tests python -m fuzz peer_frames --atheris   # guided by coverage, where atheris is installed
+    PYTHONPATH=tests python -m fuzz commands --seconds 3600 --seed 5000
 
-Without `--atheris` inputs are made from a grammar (mutation.py). A find ends the run with status 1 and leaves
-the input in a file, to become a part of `corpus/` once it is understood.
+The target `commands` is the state machine (commands/); each of its inputs is a seed, from `--seed` on. The
+others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends the
+run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ HANG_SECONDS = 60
 processor time: a machine that sleeps, or a debugger, is no hang."""
 CHUNK = 1_000
 SHOWN_BYTES = 120
+COMMANDS = "commands"
 
 
 class Run:
@@ -116,8 +119,12 @@ def run_atheris(target: Target, arguments: list[str]) -> None:
 
 def main() -> int:
     """Run the command line."""
-    parser = argparse.ArgumentParser(prog="python -m fuzz", description="Feed decoders with hostile input.")
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help="see targets.py (default: all)")
+    parser = argparse.ArgumentParser(
+        prog="python -m fuzz", description="Feed decoders and commands with bad input."
+    )
+    parser.add_argument(
+        "targets", nargs="*", metavar="TARGET", help="commands, or see targets.py (default: all)"
+    )
     parser.add_argument("--inputs", type=int, help="inputs for each target")
     parser.add_argument("--seconds", type=float, help="seconds for each target (default: 20)")
     parser.add_argument(
@@ -129,18 +136,22 @@ def main() -> int:
     )
     given = parser.parse_args()
     targets = load_targets(given.atheris is not None)
-    unknown = set(given.targets) - set(targets)
+    unknown = set(given.targets) - {*targets, COMMANDS}
     if unknown:
         parser.error(f"unknown target {min(unknown)}")
-    chosen = [targets[name] for name in given.targets or targets]
+    chosen = [targets[name] for name in given.targets or targets if name != COMMANDS]
     if given.atheris is not None:
         if len(chosen) != 1:
-            parser.error("--atheris takes one target")
+            parser.error("--atheris takes one decoder")
         run_atheris(chosen[0], given.atheris)
     seconds = given.seconds if given.seconds or given.inputs else 20.0
-    faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     sound = True
+    if COMMANDS in given.targets or not given.targets:
+        from fuzz.commands.campaign import run_seeds  # not before atheris has seen the imports
+
+        sound = run_seeds(given.seed, given.inputs, seconds)
+    faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     for target in chosen:
         run = Run(target, given.seed)
         try:

@@ -1,0 +1,224 @@
+"""A machine that has everything in memory beside one that restarts from its checkpoints with a tiny cache."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections.abc import Callable
+
+from balsadb.kv.awaited import awaited_by
+from balsadb.kv.batch import ASKED, encode_batch
+from balsadb.kv.batch_content import SelectedAsker
+from balsadb.kv.bookkeeping import decode_bookkeeping
+from balsadb.kv.features import TYPES
+from balsadb.kv.headers import is_header
+from balsadb.kv.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.lua.limits import STEPS_MAX
+from balsadb.kv.machine import StateMachine
+from balsadb.kv.memory import MemoryBase
+from balsadb.kv.prefetch import Need, Needs
+from balsadb.kv.reply import Blocked, Refusal, Reply
+from balsadb.kv.users import DEFAULT
+from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
+from balsadb.resp.encode import encode_reply
+from balsadb.server.runtime.prefetch import read_rest
+from balsadb.sim.commands import is_repeatable
+from balsadb.storage.state import KEYS_AT_ONCE
+from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
+
+CACHE_BYTES = 2_000
+PREFETCH_BYTES = 50_000
+COPIES = 16
+"""Of what an entry writes and returns, with those that the fuzzer makes to compare it."""
+READ_ALL = {
+    b"string": b"GET %b",
+    b"hash": b"HGETALL %b",
+    b"list": b"LRANGE %b 0 -1",
+    b"set": b"SMEMBERS %b",
+    b"zset": b"ZRANGE %b 0 -1",
+    b"stream": b"XRANGE %b - +",
+}
+
+
+class Finding(Exception):
+    """A promise is broken. The first argument names it."""
+
+
+def require(holds: bool, promise: str, *details: object) -> None:
+    if not holds:
+        raise Finding(promise, *(repr(detail)[:400] for detail in details))
+
+
+class Machines:
+    """Both machines, and the log."""
+
+    def __init__(self) -> None:
+        self.warm = StateMachine([1])
+        self._base = MemoryBase()
+        self.cold = StateMachine([1], self._base, None, CACHE_BYTES)
+        self._log: list[tuple[int, bytes, object]] = []
+        """Time and payload of each entry, and all that the warm machine has shown of it."""
+
+    def run(self, step: Step) -> list[Reply]:
+        """Take a step, and return the replies to its commands. Raises Finding, or what a machine raises."""
+        match step.do:
+            case Do.ENTRY:
+                return self._entry(step)
+            case Do.READ:
+                return [self._read(step.commands[0], step)]
+            case Do.FREEZE:
+                self.cold.freeze()
+            case Do.WRITE:
+                self._write()
+            case Do.RESTART:
+                self._restart()
+            case Do.AUDIT:
+                require(self.warm.digest() == self.cold.digest(), "equal digests")
+                for key in step.commands[0]:
+                    self._check_usage(key, step)
+        return []
+
+    # ------------------------------------------------------------------ commands
+
+    def _entry(self, step: Step) -> list[Reply]:
+        commands, index = list(step.commands), len(self._log) + 1
+        askers = [SelectedAsker(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
+        payload = encode_batch(1, 1, index, commands, askers, max(TYPES, self.warm.level))
+        replies, shown = _apply(self.warm, index, step.time_ms, payload)
+        self._log.append((step.time_ms, payload, shown))
+        if step.prefetch:
+            self._prefetch(lambda needs: self.cold.cold_keys(payload, (), None, needs), step.time_ms)
+        if step.measured:
+            self._follow_measured(index)
+        else:
+            self._follow(index)
+        require(
+            self.warm.spent <= 2 * (CHANGE_BYTES_MAX + REPLY_BYTES_MAX), "bounded writes", self.warm.spent
+        )
+        if replies and isinstance(replies[-1], Blocked):
+            for machine in (self.warm, self.cold):
+                _check_waits(machine, commands[-1], step.database, replies[-1])
+        return replies
+
+    def _follow(self, index: int) -> None:
+        """Let the cold machine apply an entry."""
+        time_ms, payload, expected = self._log[index - 1]
+        _, shown = _apply(self.cold, index, time_ms, payload)
+        for what, value in shown.items():
+            require(value == expected[what], f"equal {what}", index, expected[what], value)
+
+    def _follow_measured(self, index: int) -> None:
+        """Do the same. It may hold some of the large values at a time, besides what it writes and returns."""
+        tracemalloc.start()
+        try:
+            self._follow(index)
+            held = tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+        allowed = len(LARGE_KEYS) * LARGE_BYTES * 3 // 4 + COPIES * self.cold.spent
+        require(held <= allowed, "bounded memory", held, allowed)
+
+    def _read(self, argv: list[bytes], step: Step) -> Reply:
+        asked = [ASKED, DEFAULT, b"0", b"%d" % step.database, *argv] if step.database else argv
+        if step.prefetch:
+            self._prefetch(lambda needs: self.cold.cold_keys_of([asked], needs), 0)
+        replies = []
+        for machine in (self.warm, self.cold):
+            machine.tell_time(step.time_ms)
+            replies.append(reply := machine.read(asked))
+            machine.take_steps()
+            machine.observed.messages.clear()
+            if isinstance(reply, Blocked):
+                _check_waits(machine, argv, step.database, reply)
+        warm, cold = map(_encoded, replies)
+        if is_repeatable(argv):
+            require(warm == cold, "equal replies", warm, cold)
+        return replies[0]
+
+    def _prefetch(self, add_needs: Callable[[Needs], object], time_ms: int) -> None:
+        """Read records in rounds, as `replica.prefetch` has a node do it."""
+        store, room = self.cold.store, PREFETCH_BYTES
+        for _ in range(ROUNDS_MAX):
+            needs = dict.fromkeys(self.cold.cold_due_keys(time_ms, 1), Need.HEADER)
+            add_needs(needs)
+            if not needs:
+                return
+            prefetch = Prefetch(needs, store.base, store.forgotten, room)
+            records = read_rest(prefetch, [])
+            sizes = sorted(len(record[0]) for record in records if record and not is_header(record))
+            require(sum(sizes[:-KEYS_AT_ONCE]) <= PREFETCH_BYTES, "bounded prefetch", sum(sizes))
+            store.prefetched(prefetch.keys[: len(records)], records, store.forgotten)
+            room = prefetch.room
+
+    def _check_usage(self, key: bytes, step: Step) -> None:
+        usage = self._read([b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"], step)
+        if usage is None:
+            return
+        kind = self._read([b"TYPE", key], step).text
+        content = self._read((READ_ALL[kind] % key).split(), step)
+        if isinstance(content, Refusal):
+            return
+        size = len(encode_reply(content, True))
+        require(usage >= size // 2, "MEMORY USAGE counts the elements", key, usage, size)
+        if kind == b"stream":
+            size = len(_encoded(self._read([b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"], step)))
+        require(usage <= 64 * size + 2**16, "MEMORY USAGE counts only what is there", key, usage, size)
+
+    # --------------------------------------------------------------- checkpoints
+
+    def _write(self) -> None:
+        store = self.cold.store
+        self.cold.freeze()
+        while store.checkpoints:
+            checkpoint, batch = store.checkpoints[0], self._base.batch()
+            while store.count(checkpoint):
+                pass
+            for _ in checkpoint.build(batch):
+                pass
+            self._base.write(batch)
+            store.written(checkpoint)
+        while store.trim():
+            pass
+
+    def _restart(self) -> None:
+        bookkeeping = decode_bookkeeping(self._base.data) if self._base.data else None
+        self.cold = StateMachine([1], self._base, bookkeeping, CACHE_BYTES)
+        for index in range(self.cold.applied_index + 1, len(self._log) + 1):
+            self._follow(index)
+
+
+def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> tuple[list[Reply], dict]:
+    """Apply an entry; return its replies, and all of it on which nodes must agree."""
+    machine.take_steps()
+    outcome = machine.apply_commands(index, 1, time_ms, payload)
+    require(outcome.ran, "an entry runs")
+    steps, messages = machine.take_steps(), machine.observed.messages
+    shown = {
+        "replies": [_encoded(reply) for reply in outcome.replies],
+        "messages": [(message.channel, message.content) for message in messages],
+        "bytes written": machine.spent,
+    }
+    if b"script ended because" not in b"".join(shown["replies"]):  # a step that is refused counts, too
+        require(steps <= STEPS_MAX * len(outcome.replies), "bounded scripts", steps)
+    messages.clear()
+    return outcome.replies, shown
+
+
+def _encoded(reply: Reply) -> bytes:
+    """Return a reply as clients of both protocols get it."""
+    if isinstance(reply, Blocked):
+        return b"waits %d ms for %r, or: %b" % (reply.timeout_ms, reply.argv, _encoded(reply.otherwise))
+    encoded = encode_reply(reply, True)
+    require(len(encoded) <= 2 * REPLY_BYTES_MAX, "bounded replies", len(encoded))
+    require(b"interpreter has failed" not in encoded, "no exception in a script", encoded)
+    return encoded + encode_reply(reply, False)
+
+
+def _check_waits(machine: StateMachine, argv: list[bytes], database: int, reply: Blocked) -> None:
+    """Nothing has run behind a blocked command, so its node must see no reason to run it again.
+
+    Otherwise it would get the same reply, for ever (`replica.blocking`).
+    """
+    awaited = awaited_by(argv, database)
+    for name in machine.names_of(awaited):
+        gone = awaited.needed and machine.offer(name)[0] != awaited.kind
+        require(not gone and not machine.changed_since(name, reply.since), "a blocked command waits", name)

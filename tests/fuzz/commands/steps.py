@@ -1,0 +1,164 @@
+"""What the fuzzer does to its two machines, and how a seed draws it."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from enum import Enum
+
+from balsadb.kv.command import Kind
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.features import NEWEST, TYPES
+from balsadb.kv.table import lookup
+from balsadb.sim.commands import CommandGenerator
+
+START_MS = 1_700_000_000_000
+DATABASES = (0, 1)
+STEPS = 400
+"""Of a seed, about."""
+LARGE_KEYS = [b"large%d" % number for number in range(64)]
+LARGE_BYTES = 20_000
+"""Of the one element in each of them."""
+ADD_ELEMENT = {
+    b"string": b"SET %b",
+    b"hash": b"HSET %b field",
+    b"list": b"RPUSH %b",
+    b"set": b"SADD %b",
+    b"sorted-set": b"ZADD %b 1",
+    b"stream": b"XADD %b * field",
+}
+
+
+class Do(Enum):
+    ENTRY = "entry"
+    """Commands in one entry of the log; without any, time passes."""
+    READ = "read"
+    """A command between entries."""
+    FREEZE = "freeze"
+    """The cold machine makes a checkpoint, and does not write it yet."""
+    WRITE = "checkpoint"
+    """It makes one and writes all."""
+    RESTART = "restart"
+    """It starts from what is written, and applies the rest of the log again."""
+    AUDIT = "audit"
+    """Digests are compared, and MEMORY USAGE of the keys in the one command."""
+
+
+@dataclass(frozen=True)
+class Step:
+    do: Do
+    commands: tuple[list[bytes], ...] = ()
+    database: int = 0
+    time_ms: int = START_MS
+    prefetch: bool = False
+    """Whether the cold machine reads records before it needs them, as a node does."""
+    measured: bool = False
+    """Whether its commands are on `LARGE_KEYS`, which the cold machine must not hold all at once."""
+
+    def __str__(self) -> str:
+        if self.do not in (Do.ENTRY, Do.READ):
+            return self.do.value
+        notes = f"at {self.time_ms - START_MS} ms, database {self.database}" + ", prefetched" * self.prefetch
+        return "\n    ".join([f"{self.do.value} ({notes})", *map(shown, self.commands)])
+
+
+def shown(argv: list[bytes]) -> str:
+    """Return a command as a line; long words and long lists are cut."""
+    words = [
+        f"{word[:40]!r}...({len(word)} bytes)"[1:] if len(word) > 600 else repr(word)[1:]
+        for word in argv[:30]
+    ]
+    return " ".join(words) + f" ...({len(argv)} words)" * (len(argv) > 30)
+
+
+def is_read(argv: list[bytes]) -> bool:
+    command = lookup(argv[0])
+    return command is not None and command.kind is Kind.READ
+
+
+class Plan:
+    """The steps of one seed. Each is drawn when the one before has run, since replies bring new values."""
+
+    def __init__(self, seed: int) -> None:
+        self._rng = rng = random.Random(f"commands {seed}")
+        self.generator = CommandGenerator(rng, DATABASES)
+        self._level = TYPES if seed % 3 == 2 else NEWEST
+        self._time_ms = START_MS
+        self._database = rng.choice(DATABASES)
+
+    def __iter__(self) -> Iterator[Step]:
+        rng = self._rng
+        yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % self._level])
+        if rng.random() < 0.4:
+            yield self._step(Do.ENTRY, [b"CONFIG.EVENTS", b"KEAnm"])
+        upgrade, large = rng.randrange(2 * STEPS), rng.randrange(STEPS)
+        for number in range(STEPS):
+            if number == upgrade:
+                yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % NEWEST])
+            if number == large:
+                yield from self._on_large_keys()
+            self._time_ms += rng.choice((0, 0, 1, 20, 20, 1_500))
+            self.generator.values.now_ms = self._time_ms
+            yield from self._draw()
+            if remedies := self.generator.remedies():
+                yield self._step(Do.ENTRY, *remedies)
+        yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit())
+
+    def _draw(self) -> Iterator[Step]:
+        rng, generator = self._rng, self.generator
+        dice = rng.random()
+        if dice < 0.09:
+            yield Step(rng.choice((Do.FREEZE, Do.WRITE, Do.WRITE)))
+            if rng.random() < 0.5:
+                yield Step(Do.RESTART)
+        elif dice < 0.10:
+            yield self._audit()
+        elif dice < 0.11:
+            yield self._step(Do.ENTRY)
+        elif dice < 0.15:
+            yield self._step(Do.ENTRY, generator.stress())
+        elif dice < 0.60:
+            yield self._alone(generator.call())
+        else:
+            yield self._step(
+                Do.ENTRY, *[argv for _ in range(rng.choice((1, 1, 3))) for argv in self._logged()]
+            )
+        if rng.random() < 0.2:
+            yield self._alone(generator.blocking())
+
+    def _on_large_keys(self) -> Iterator[Step]:
+        """Put many large values on the disk, name them all in one command, and let them go."""
+        rng, database = self._rng, self._database
+        group, add = rng.choice(list(ADD_ELEMENT.items()))
+        fill = [[*(add % key).split(), key.ljust(LARGE_BYTES, b".")] for key in LARGE_KEYS]
+        expires = rng.random() < 0.3
+        fill += [[b"PEXPIRE", key, b"500"] for key in LARGE_KEYS if expires]
+        yield Step(Do.ENTRY, tuple(fill), database, self._time_ms)
+        for last in (False, True):
+            yield from (Step(Do.WRITE), Step(Do.RESTART))
+            self._time_ms += 500 * last
+            argv = [b"DEL", *LARGE_KEYS] if last else self.generator.wide(group, LARGE_KEYS)
+            yield replace(self._step(Do.ENTRY, argv), database=database, measured=True)
+
+    def _logged(self) -> list[list[bytes]]:
+        generator = self.generator
+        match self._rng.randrange(5):
+            case 0:
+                return [generator.call()]
+            case 1:
+                return [generator.in_script(generator.call())]
+            case 2:
+                return [generator.once(generator.call())]
+        return generator.transaction()
+
+    def _alone(self, argv: list[bytes]) -> Step:
+        return self._step(Do.READ if is_read(argv) else Do.ENTRY, argv)
+
+    def _audit(self) -> Step:
+        return Step(Do.AUDIT, (self.generator.keys,), self._database, self._time_ms)
+
+    def _step(self, do: Do, *commands: list[bytes]) -> Step:
+        rng = self._rng
+        database = self._database if rng.random() < 0.95 else rng.choice(DATABASES)
+        return Step(do, commands, database, self._time_ms, rng.random() < 0.5)

@@ -1,0 +1,35 @@
+"""What the fuzzer has found, whatever its seeds draw by now."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.reply import Distinct
+from fuzz.commands.machines import Machines
+from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
+
+FIRST = LARGE_KEYS[0].ljust(LARGE_BYTES, b".")
+
+
+@pytest.mark.parametrize(
+    ("add", "command", "expected"),
+    [
+        (b"SADD %b", b"SINTER", Distinct([b"all"])),
+        (b"SADD %b", b"SDIFF", Distinct([FIRST])),
+        (b"SADD %b", b"SINTERCARD 64", 1),
+        (b"ZADD %b 1", b"ZINTER 64", [b"all"]),
+        (b"ZADD %b 1", b"ZDIFF 64", [FIRST]),
+        (b"ZADD %b 1", b"ZINTERSTORE to 64", 1),
+    ],
+    ids=lambda value: value.decode() if isinstance(value, bytes) else "",
+)
+def test_a_command_that_combines_sets_does_not_hold_all_of_them(add, command, expected):
+    machines = Machines()
+    fill = [[*(add % key).split(), member] for key in LARGE_KEYS for member in _members(key)]
+    for step in (Step(Do.ENTRY, ([b"RAFT.LEVEL", b"3"], *fill)), Step(Do.WRITE), Step(Do.RESTART)):
+        machines.run(step)
+    assert machines.run(Step(Do.ENTRY, ([*command.split(), *LARGE_KEYS],), measured=True)) == [expected]
+
+
+def _members(key):
+    return key.ljust(LARGE_BYTES, b"."), b"all"
