@@ -18,12 +18,15 @@ from msgspec import structs
 from balsadb.sim.checkers.linearizability import Verdict
 from balsadb.sim.faults import draw
 from balsadb.sim.runs import Kind, Outcome, run_seed
+from fuzz.commands import seeds as fuzzer
 from mutants.catalogue import MUTANTS, Mutant
 from mutants.planting import planted
 
 TESTS = Path(__file__).parent.parent
 PLAIN_RUNS = int(os.environ.get("BALSADB_PLAIN_RUNS", "0"))
 """Not 0: a bug is sought in so many runs of `balsadb sim --seed 0`, without its mixture of faults."""
+RARE_CLIENTS = {"feeds": False, "bulk": False, "any_command": False}
+"""They are there only for the bugs that need them."""
 
 
 class Catch(NamedTuple):
@@ -40,7 +43,21 @@ class Catch(NamedTuple):
 def hunt(name: str) -> Catch:
     """Plant a mutant and look for it."""
     mutant = next(mutant for mutant in MUTANTS if mutant.name == name)
+    if mutant.fuzzed:
+        return _fuzz(mutant)
     return _play(mutant) if mutant.scenario else _search(mutant)
+
+
+def _fuzz(mutant: Mutant) -> Catch:
+    with planted(mutant.edits):
+        for seed in range(mutant.seeds):
+            if (result := fuzzer.run_seed(seed)).error is not None:
+                break
+        else:
+            return Catch(mutant.seeds, Kind.PASSED, "", f"{mutant.seeds} seeds passed")
+    if fuzzer.run_steps(result.steps).error is not None:
+        raise AssertionError(f"seed {seed} of the fuzzer fails without a bug")
+    return Catch(seed + 1, Kind.SAFETY, f"fuzzer, {result.problem}", repr(result.error))
 
 
 def _search(mutant: Mutant) -> Catch:
@@ -60,12 +77,9 @@ def gave_up(outcome: Outcome) -> bool:
 
 
 def failures(seeds: Iterable[int], focus: Mapping[str, float | bool]) -> Iterator[Outcome]:
-    """Run seeds with some fields of the fault plan fixed, and yield what fails.
-
-    The clients of `sim/feeds` and `sim/bulk.py` are there only for the bugs that need them.
-    """
+    """Run seeds with some fields of the fault plan fixed, and yield what fails."""
     for seed in seeds:
-        plan = structs.replace(draw(random.Random(seed)), **{"feeds": False, "bulk": False, **focus})
+        plan = structs.replace(draw(random.Random(seed)), **{**RARE_CLIENTS, **focus})
         outcome, _ = run_seed(seed, plan)
         if outcome.kind is not Kind.PASSED:
             yield outcome

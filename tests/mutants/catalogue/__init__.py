@@ -3,6 +3,7 @@
 from mutants.catalogue.admission import ADMISSION
 from mutants.catalogue.clerk import CLERK
 from mutants.catalogue.collections import COLLECTIONS
+from mutants.catalogue.commands import COMMANDS
 from mutants.catalogue.driving import DRIVING
 from mutants.catalogue.election import ELECTION
 from mutants.catalogue.feeds import FEED_BUGS
@@ -31,6 +32,7 @@ MUTANTS = (
     *MACHINE,
     *KEYS,
     *COLLECTIONS,
+    *COMMANDS,
     *SESSIONS,
     *USERS,
     *GUARDS,

@@ -23,6 +23,8 @@ class Mutant(NamedTuple):
     """The test that must fail, below `tests/`, where chance does not find it in time or at all."""
     first: int = 0
     """The seed to begin with: the one that found the bug last, where that took long."""
+    fuzzed: bool = False
+    """True when the seeds are those of the fuzzer (`tests/fuzz/commands/`)."""
 
 
 def mutant(
@@ -38,6 +40,11 @@ def mutant(
     An edit is a function, a piece of its text, and what stands there instead.
     """
     return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus or {}, "", first)
+
+
+def fuzzed(name: str, rule: str, seeds: int, *edits: tuple[str, str, str]) -> Mutant:
+    """Describe a bug that the fuzzer of the state machine finds within so many seeds."""
+    return mutant(name, rule, seeds, *edits)._replace(fuzzed=True)
 
 
 def scripted(name: str, rule: str, scenario: str, *edits: tuple[str, str, str]) -> Mutant:
@@ -83,6 +90,8 @@ FEEDS = {"feeds": True, "nodes": 3, "crashes": 20.0, "coups": 120.0, "small_chec
 """Clients that wait, listen and follow keys, on nodes that come and go."""
 BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Keys that come, expire and go by the thousand."""
+ANY_COMMAND = {"any_command": True, "types": False, "nodes": 1}
+"""Any command of the table, on a node that soon answers."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -97,5 +106,6 @@ FOCUSES = {
     "types": TYPES,
     "feeds": FEEDS,
     "bulk": BULK,
+    "any command": ANY_COMMAND,
 }
 """All of them, by name. The code as it is passes under each."""

@@ -1,0 +1,57 @@
+"""Bugs in commands that have stopped, hung or split every node of a cluster (rules S4 and S5)."""
+
+import sys
+
+from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
+
+_SPINNING_READ = ("kv.execution:_run", "space.position = position  # a read that follows", "pass  #")
+
+COMMANDS = (
+    fuzzed(
+        "PFCOUNT of full registers divides by zero",
+        "S4",
+        100,
+        ("kv.hyperloglog:estimate", "if not total:", "if False:"),
+    ),
+    fuzzed("a blocking read behind a transaction is run again for ever", "S5", 100, _SPINNING_READ),
+    mutant(
+        "a blocking read behind a transaction hangs its node", "S5", 300, _SPINNING_READ, focus=ANY_COMMAND
+    ),
+    fuzzed(
+        "a new consumer counts in the size of its stream only after a restart",
+        "S4",
+        100,
+        ("kv.streams:Group._add_consumer", "self._collection.size += weight(consumer)", "pass"),
+    ),
+    fuzzed(
+        "DEL holds all values at once",
+        "S5",
+        100,
+        ("kv.commands.keys:delete", "space.header(key)", "space.get(key)"),
+    ),
+    fuzzed(
+        "MEMORY USAGE counts a page of large elements as any other",
+        "S4",
+        100,
+        ("kv.commands.memory:_answer", "if is_legacy:", "if True:"),
+    ),
+    fuzzed(
+        "a script nests deeper than Python allows",
+        "S4",
+        100,
+        ("kv.lua.execution:Program.run", "limit + FRAMES_MAX", "limit"),
+    ),
+)
+if (3, 12) <= sys.version_info < (3, 12, 2):  # these bound recursion through C tightly
+    COMMANDS += (
+        fuzzed(
+            "a table is called through C",
+            "S4",
+            100,
+            (
+                "kv.lua.runtime:function_of",
+                "return call_table",
+                "return type('Called', (), {'__call__': lambda _, *arguments: call_table(*arguments)})()",
+            ),
+        ),
+    )
