@@ -138,6 +138,18 @@ def test_users_and_libraries_come_back(tmp_path):
     store.close()
 
 
+@pytest.mark.parametrize(("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7)])
+def test_backup_and_state_have_the_oldest_version_that_knows_their_level(tmp_path, level, records, state):
+    make_state(tmp_path / "state", RECORDS, bookkeeping(len(RECORDS), level=level))
+    store = StateStore(str(tmp_path / "state"), read_only=True)
+    assert write_backup(str(tmp_path / "file"), store, 5).info.state_version == records
+    store.close()
+    run(tmp_path / "file", tmp_path / "d")
+    restored, store = machine(tmp_path / "d")
+    assert (restored.level, store.bookkeeping.version) == (level, state)
+    store.close()
+
+
 def test_every_node_has_a_new_identity_and_knows_its_backup(file, tmp_path):
     run(file, tmp_path / "4", 4)
     run(file, tmp_path / "5", 5)

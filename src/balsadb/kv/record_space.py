@@ -59,11 +59,11 @@ class RecordSpace:
         self.level = 0
         """What all members know, as far as they have agreed on it (`kv.features`)."""
         self.looked = 0
-        """Items that commands have looked at outside of trees. They count towards a script's limits."""
+        """Items that commands have looked at, and that count towards a script's limits at every level."""
         self.tree_looked = 0
-        """The same in trees, from `features.ROBUST` on. It does not depend on how items lie in pages."""
+        """Those that count from `features.ROBUST` on, mostly in trees, however they lie in pages."""
         self.legacy_looked = 0
-        """The same before that level, where pages count, too."""
+        """Those that count before that level, and pages."""
 
     def select(self, database: int) -> None:
         """Let commands work on a database from now on."""

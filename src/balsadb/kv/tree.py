@@ -33,6 +33,7 @@ from balsadb.kv.pages import (
     empty_leaf,
     make_branch,
     make_leaf,
+    weight,
 )
 from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.refusals import REPLY_TOO_LONG, Refused
@@ -45,6 +46,9 @@ NODE_BYTES: Final = 8 * 1024
 """Size of a node with more than one item."""
 _REMOVED_A_LOOK: Final = 16
 """Items in a row whose removal counts as a look at one."""
+_LARGE_BYTES: Final = 16 * 1024
+_LARGE_LOOKS: Final = 8
+"""Each time that an item has this many bytes, a look at it counts for this many more."""
 ROOT: Final = b""
 """Stands for the name of the root, which is no page."""
 
@@ -63,6 +67,11 @@ _UNKNOWN: Final = UNKNOWN
 
 _Path = list[tuple[bytes, int]]
 """From the root on: the name of each branch, and which child comes next."""
+
+
+def looks_at(size: int) -> int:
+    """Return what a look at a key or value of a size counts for in a script."""
+    return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
 
 
 @mypyc_attr(acyclic=True, free_list_len=1)  # each command makes one
@@ -84,7 +93,7 @@ class Tree:
 
     def get(self, key: bytes) -> Any:
         """Return the value of a key, or ABSENT. That of a set's member is None."""
-        self._space.tree_looked += 1
+        self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             node = self._page(self._child(node, _right(node.firsts, key) - 1))
@@ -95,7 +104,7 @@ class Tree:
 
     def rank(self, key: bytes) -> int:
         """Return how many items sort before a key, present or not."""
-        self._space.tree_looked += 1
+        self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
@@ -164,6 +173,9 @@ class Tree:
                 if partly:
                     break
                 raise Refused(REPLY_TOO_LONG)  # before all of it has come into memory
+            if leaf.size > _LARGE_BYTES:
+                parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
+                self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
             keys += leaf.keys[at : at + left - taken]
             values += leaf.values[at : at + left - taken]
             taken = len(keys) or len(values)
@@ -274,7 +286,7 @@ class Tree:
     # ------------------------------------------------------------------- inside
 
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
-        self._space.tree_looked += 1
+        self._space.tree_looked += looks_at(len(key))
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):

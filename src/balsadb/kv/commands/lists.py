@@ -19,7 +19,7 @@ from balsadb.kv.limits import ITEMS_MAX, ITEMS_PASSED_MAX
 from balsadb.kv.pages import LIST
 from balsadb.kv.refusals import NO_SUCH_KEY, SYNTAX_ERROR, Refused
 from balsadb.kv.reply import OK, NullArray, Refusal, Reply
-from balsadb.kv.tree import Tree
+from balsadb.kv.tree import Tree, looks_at
 
 _list = Family("list")
 
@@ -373,7 +373,8 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
             if not backwards and len(found) >= most:
                 break
         start += len(values)
-    tree.count_looked(found[most - 1] + 1 if not backwards and 0 < most <= len(found) else passed)
+    compared = found[most - 1] + 1 if not backwards and 0 < most <= len(found) else passed
+    tree.count_looked(compared * looks_at(len(element)))
     return found[::-1][:most] if backwards else found[:most]
 
 

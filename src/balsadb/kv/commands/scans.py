@@ -35,6 +35,8 @@ KEYS_MAX: Final = 8_192
 """Keys that a KEYS may look at. Where a pattern begins with plain text, only keys that begin so are."""
 
 _TOO_MANY: Final = Refusal(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
+_KEYS_LOOKS: Final = 512
+"""What a KEYS counts for in a script besides its keys: a slice also has the names that stand behind them."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 
@@ -110,6 +112,7 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
         if looked <= KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
     space.looked += looked  # a script pays the same on all replicas (rule S4)
+    space.tree_looked += _KEYS_LOOKS
     return found if looked <= KEYS_MAX else _TOO_MANY
 
 

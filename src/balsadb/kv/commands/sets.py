@@ -14,7 +14,7 @@ from balsadb.kv.limits import LOOKUPS_MAX
 from balsadb.kv.pages import SET
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused
 from balsadb.kv.reply import Distinct, Refusal, Reply
-from balsadb.kv.tree import ABSENT, Tree
+from balsadb.kv.tree import ABSENT, Tree, looks_at
 
 _set = Family("set")
 
@@ -203,10 +203,11 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         size += sum(len(member) for member in members)
         check_reply(size)
         if len(found) >= most:  # where this leaf ends must not count for a script
-            passed = min(smallest.count, passed + chunk.index(found[most - 1]) + _PASSED_BEYOND)
+            needed = chunk[: chunk.index(found[most - 1]) + 1]
+            passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
             space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
             return found[:most]
-        passed += len(chunk)
+        passed += sum(looks_at(len(member)) for member in chunk)
     space.tree_looked += passed
     return found
 
