@@ -120,11 +120,23 @@ def test_the_oldest_keys_are_forgotten_and_their_readers_hear_it(node):
 
 
 def test_the_bytes_of_the_keys_have_a_bound(node, monkeypatch):
-    monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", 10)
+    monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", tracking.KEY_BYTES + tracking.READER_BYTES + 10)
     client = node.client()
     node.read(client, b"GET aaaaaa")
     node.read(client, b"GET bbbbbb")
     assert node.sent[client.id] == [told(b"aaaaaa")]
+
+
+def test_the_readers_of_a_key_count_against_it_until_they_are_told(node, monkeypatch):
+    monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", tracking.KEY_BYTES + 2 * tracking.READER_BYTES + 1)
+    first, second, third = node.client(), node.client(), node.client()
+    for changes in range(3):
+        node.change(b"a")
+        for client in (first, second, second):
+            node.read(client, b"GET a")
+        assert node.sent[first.id] == [told(b"a")] * changes
+    node.read(third, b"GET a")
+    assert node.sent[third.id] == [told(b"a")]
 
 
 def test_another_client_can_be_told_instead_by_a_message_in_resp2(node):

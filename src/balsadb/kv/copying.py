@@ -43,7 +43,7 @@ def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
     too much."""
     pages = _pages(space, value) if isinstance(value, Collection) else []
     # The key is written with a hint at its deadline, and MOVE removes the other one afterwards.
-    space.check_room(to, 3 * len(to) + (len(value) if isinstance(value, bytes) else 0))
+    space.check_room(to, 3 * len(to) + space.rewritten_bytes(value))
     if not isinstance(value, Collection) or not pages:
         return value
     copy = value.copy()

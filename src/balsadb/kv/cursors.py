@@ -19,6 +19,8 @@ from typing import Final
 
 CURSORS_MAX: Final = 1_024
 """Cursors whose position a node remembers; of more, those that were used longest ago are forgotten."""
+POSITIONS_BYTES_MAX: Final = 4 * 1024 * 1024
+"""The same for the bytes of these positions."""
 CURSOR_MAX: Final = 2**64 - 1
 """What clients may send at most."""
 _MARK: Final = 1 << 52
@@ -30,11 +32,12 @@ _FORMER_HASH_BITS: Final = 39
 class Cursors:
     """The cursors that a node has given out. Not part of the state: SCAN is never in the log."""
 
-    __slots__ = ("_positions",)
+    __slots__ = ("_bytes", "_positions")
 
     def __init__(self) -> None:
         self._positions: dict[int, bytes] = {}
         """By cursor, the one that was used longest ago first."""
+        self._bytes = 0
 
     def cursor(self, position: bytes) -> int:
         """Return the cursor for a position; never 0, which begins and ends a scan."""
@@ -46,10 +49,11 @@ class Cursors:
             if positions.get(cursor, position) == position:
                 break
             hashed += 1  # one cursor for two positions would leave out keys, or lead back for ever
-        positions.pop(cursor, None)
+        if positions.pop(cursor, None) is None:
+            self._bytes += len(position)
         positions[cursor] = position
-        if len(positions) > CURSORS_MAX:
-            del positions[next(iter(positions))]
+        while len(positions) > CURSORS_MAX or self._bytes > POSITIONS_BYTES_MAX:
+            self._bytes -= len(positions.pop(next(iter(positions))))
         return cursor
 
     def position(self, cursor: int) -> bytes:

@@ -22,12 +22,15 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final, Protocol
 
+from balsadb.kv.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.names import FIRST_OTHER, quoted, unquoted
 from balsadb.kv.sorted_bytes import SortedBytes
 
 NEAR_MAX: Final = 16_384
 """Hints in memory besides those that changed lately. Of more, the latest quarter is read from the disk again;
 what is left must be more than an entry removes."""
+NEAR_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The same for their bytes, since each holds a key. As many as an entry removes stay in any case."""
 REFILL_HINTS: Final = 512
 """Hints that are read from the disk at a time: about a millisecond."""
 DEADLINE_MAX: Final = 2**63 - 1
@@ -111,6 +114,10 @@ class Deadlines:
         if self._near.count > NEAR_MAX:
             # By a quarter, so that the next hints don't each push out another one.
             self._horizon = self._near.cut(NEAR_MAX * 3 // 4)
+        while (
+            self._near.size > NEAR_BYTES_MAX and (keep := self._near.count * 3 // 4) >= EXPIRED_PER_ENTRY_MAX
+        ):
+            self._horizon = self._near.cut(keep)
 
     # ---------------------------------------------------------------------- due
 

@@ -77,6 +77,8 @@ DISCARDED_FACTOR: Final = 4
 record is in a part, and in one or two groups."""
 CHANGES_ABOUT: Final = 100_000
 """Records that are in memory although there is no room, because they are not on disk."""
+CHANGES_BYTES_ABOUT: Final = 128 * 1024 * 1024
+"""Their bytes."""
 PATCHED_SHARE_BYTES: Final = 256 * 1024 * 1024
 PATCHED_SHARE_MAX: Final = 16
 """A page of which only the patch is written stays in memory until then, all of it. So it counts in full
@@ -114,7 +116,8 @@ class DeltaStore(Records):
         self.catching_up = False
         """See `catch_up`."""
         self.discarded = Discarded(
-            DISCARDED_FACTOR * (cache_bytes_max // RECORD_MEMORY_BYTES + CHANGES_ABOUT)
+            DISCARDED_FACTOR * (cache_bytes_max // RECORD_MEMORY_BYTES + CHANGES_ABOUT),
+            cache_bytes_max + CHANGES_BYTES_ABOUT,
         )
         self._begin(base, keys)
 
@@ -139,6 +142,8 @@ class DeltaStore(Records):
         self._blind: set[bytes] = set()
         self.changed_bytes = 0
         """Bytes of keys and values written since the newest checkpoint."""
+        self._discarded_bytes = 0
+        """Those of them that were cleared away again."""
         self._held_bytes = 0
         """Memory of the pages among them that is not counted there."""
         self._frozen_held_bytes = 0
@@ -329,6 +334,9 @@ class DeltaStore(Records):
     def _discard_all(self) -> None:
         """Take all records out of memory. What they take is given back later."""
         discarded = self.discarded
+        if self._resident_keys:
+            discarded.bytes += self.cached_bytes + self.changed_bytes - self._discarded_bytes
+            self._discarded_bytes = self.changed_bytes
         for group in [self._changes, self._leaving, self._read, *(group for group, _, _ in self._cached)]:
             discarded.add(group)
         if self._sifted is not None:
@@ -485,7 +493,7 @@ class DeltaStore(Records):
         checkpoint.layer, self._layer = self._layer, Layer(self._changes)
         checkpoint.held_bytes, self._held_bytes = self._held_bytes, 0
         self._frozen_held_bytes += checkpoint.held_bytes
-        self._dropped, self.dropped_records = [], 0
+        self._dropped, self.dropped_records, self._discarded_bytes = [], 0, 0
         self._epoch += 1
         self.checkpoints.append(checkpoint)
         return checkpoint
@@ -531,6 +539,7 @@ class DeltaStore(Records):
         self._clears -= checkpoint.cleared
         if self._clears:
             self.discarded.add(checkpoint.changes)  # everything in it was cleared away since
+            self.discarded.bytes += checkpoint.size
         else:
             self._keep(
                 checkpoint.changes,

@@ -18,11 +18,13 @@ WHOLE_KEYS: Final = 8_192
 class Discarded:
     """Groups of such records."""
 
-    def __init__(self, keys_max: int) -> None:
+    def __init__(self, keys_max: int, bytes_max: int) -> None:
         self.groups: list[dict[bytes, Cell | None]] = []
         self.keys = 0
         """How many are in all of them."""
-        self._keys_max = keys_max
+        self.bytes = 0
+        """About what they take. Whoever adds groups adds that; it shrinks with their number."""
+        self._keys_max, self._bytes_max = keys_max, bytes_max
 
     def add(self, group: dict[bytes, Cell | None]) -> None:
         """Take a group that nothing else refers to."""
@@ -48,17 +50,19 @@ class Discarded:
                 for _ in range(count):
                     group.popitem()
             left -= work * count
+            if count:
+                self.bytes -= self.bytes * count // self.keys
             self.keys -= count
         return left
 
     @property
     def leaving(self) -> bool:
-        """Tell whether there are some, but not too many.
+        """Tell whether there are some, but not too many or too large ones.
 
         Of millions that takes seconds, for which no checkpoint should wait. But it must wait when all records
         are taken away again and again, or memory would grow for ever.
         """
-        return 0 < self.keys <= self._keys_max
+        return 0 < self.keys <= self._keys_max and self.bytes <= self._bytes_max
 
 
 def _has_pages(group: dict[bytes, Cell | None]) -> bool:

@@ -17,12 +17,12 @@ from balsadb.kv.cursors import Cursors
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.digests import Digests
 from balsadb.kv.event_classes import FOLLOWED, KEYEVENT, KEYSPACE
-from balsadb.kv.features import TYPES
+from balsadb.kv.features import ROBUST, TYPES
 from balsadb.kv.hashes import Hash, has_deadlines
 from balsadb.kv.headers import header_of
 from balsadb.kv.history import History
 from balsadb.kv.libraries import Libraries
-from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
 from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, pages_of
 from balsadb.kv.observed import Observed, Publication
 from balsadb.kv.overlay import OverlayStore
@@ -292,6 +292,8 @@ class Keyspace(RecordSpace):
             size = len(value)
             if size > VALUE_BYTES_MAX:
                 return VALUE_TOO_LONG
+        elif former is None or value is not former[0] or former[1] != self.index:
+            size = self.rewritten_bytes(value)
         spent = self.spent + (2 if deadline_ms else 1) * len(key) + size
         if spent > CHANGE_BYTES_MAX:
             return OVER_BUDGET
@@ -340,7 +342,7 @@ class Keyspace(RecordSpace):
 
     def rename(self, key: bytes, to: bytes, record: Record) -> Refusal | None:
         """Let a key have another name, with its deadline; or return why not. What had that name is gone."""
-        size = len(record[0]) if isinstance(record[0], bytes) else 0
+        size = self.rewritten_bytes(record[0])
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
             return OVER_BUDGET  # before the first of two changes
         refusal = self.replace(to, record[0], deadline_of(record), self.header(to))
@@ -370,6 +372,11 @@ class Keyspace(RecordSpace):
             raise Refused(OVER_BUDGET)
         self.spent += size
 
+    def rewritten_bytes(self, value: Value) -> int:
+        """Return what a value counts for in the entry when its record changes and it stays (rule S5)."""
+        size = len(value)
+        return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
+
     def check_room(self, key: bytes, size: int) -> None:
         """Raise Refused unless a key and `size` bytes can be written. For commands that change two keys."""
         if len(key) > KEY_BYTES_MAX:
@@ -396,11 +403,16 @@ class Keyspace(RecordSpace):
         Nothing may refuse the command any more; `settle` must follow. Raises Refused for a wrong key.
         """
         name = self.name(key)
-        if self.collection(key, kind) is None:
+        found = self.collection(key, kind)
+        if found is None:
             if len(key) > KEY_BYTES_MAX:
                 raise Refused(KEY_TOO_LONG)
             roots: list[Node] = [empty_leaf() for _ in range(trees)]
             self._set(name, Collection(kind, roots), 0)
+        elif found.size > LONG_ROOT_BYTES:
+            cell = self.records.cell(name)
+            if cell is not None and cell.index != self.index:  # once in an entry
+                self.spent += self.rewritten_bytes(found)  # what has no room any more is the next command
         self.observed.note(name, self.position)
         page = self.own_page(name)
         assert isinstance(page, Collection)

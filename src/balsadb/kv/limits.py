@@ -14,6 +14,9 @@ VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
 """Length of a value, however it came about."""
 CHANGE_BYTES_MAX: Final = 64 * 1024 * 1024
 """Keys and values that one log entry may write; commands past it are told to try again (rule S5)."""
+LONG_ROOT_BYTES: Final = 32 * 1024
+"""The record of a collection that is longer holds a long element. It counts there in full, however little
+of it changes, since it stays in memory until a checkpoint has written it."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 """Bytes of all values in the one reply of a command or transaction; past it the command is refused."""
 READS_BYTES_MAX: Final = 256 * 1024 * 1024

@@ -19,6 +19,8 @@ class SortedBytes:
         self._bounds: list[bytes] = []
         """For each one but the last: its items are not behind this, and those of the next one are."""
         self.count = 0
+        self.size = 0
+        """Bytes of all items."""
 
     @property
     def first(self) -> bytes:
@@ -37,6 +39,7 @@ class SortedBytes:
             return False
         chunk.insert(at, item)
         self.count += 1
+        self.size += len(item)
         if len(chunk) > CHUNK_MAX:
             half = len(chunk) // 2
             self._chunks[place : place + 1] = [chunk[:half], chunk[half:]]
@@ -54,6 +57,7 @@ class SortedBytes:
             return
         chunk.pop(at)
         self.count -= 1
+        self.size -= len(item)
         if not chunk:
             self._chunks.pop(place)
             if self._bounds:
@@ -75,4 +79,5 @@ class SortedBytes:
         self._chunks = [items[start : min(start + step, keep)] for start in range(0, keep, step)]
         self._bounds = [chunk[-1] for chunk in self._chunks[:-1]]
         self.count = keep
+        self.size -= sum(len(item) for item in items[keep:])
         return items[keep]

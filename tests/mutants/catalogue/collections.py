@@ -31,7 +31,7 @@ COLLECTIONS = (
         "kv/test_refused_commands.py::test_a_command_that_meets_a_limit_changes_nothing",
         (
             "kv.commands.lists:move",
-            "space.check_room(destination, len(source) + len(destination) + len(element))",
+            "space.check_room(destination, size)",
             "pass",
         ),
     ),

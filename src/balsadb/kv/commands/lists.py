@@ -154,7 +154,10 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
         return None
     find(space, destination)  # refused before anything is changed
     element: bytes = tree.at(0 if from_left else len(tree) - 1)[1]
-    space.check_room(destination, len(source) + len(destination) + len(element))
+    root = space.records.value(space.name(source))
+    assert root is not None
+    size = len(source) + len(destination) + len(element) + space.rewritten_bytes(root)
+    space.check_room(destination, size)
     if source == destination and len(tree) == 1:
         space.own(source, LIST)  # the key must not go in between, and its deadline with it
     else:

@@ -414,6 +414,10 @@ def _repetition(number: int) -> Callable[[Step], Step]:
     return make
 
 
+_CACHED_BYTES_MAX: Final = 256
+"""A longer pattern is read each time, as it is paid for."""
+
+
 @lru_cache(512)
 def _read(source: bytes) -> Pattern:
     return Pattern(source)
@@ -425,4 +429,4 @@ def compiled(run: Run, source: bytes) -> Pattern:
         run.spend(_READ_STEPS + _BYTE_STEPS * len(source))
         if len(source) <= SHORT_BYTES_MAX:
             run.notes.patterns.add(source)
-    return _read(source)
+    return _read(source) if len(source) <= _CACHED_BYTES_MAX else Pattern(source)

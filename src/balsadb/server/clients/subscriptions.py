@@ -19,6 +19,13 @@ from balsadb.server.clients.commands.client_state import ClientState
 
 CHANNELS_MAX: Final = 65_536
 """Channels and patterns of one client; past it nothing more is subscribed."""
+CLIENT_BYTES_MAX: Final = 32 * 1024 * 1024
+"""What they may take."""
+NODE_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The same for those of all clients."""
+SUBSCRIPTION_BYTES: Final = 320
+"""What one takes besides its name."""
+_TOO_LARGE: Final = Refusal(b"ERR subscriptions take too much memory, of this client or of all")
 _TOO_MANY: Final = Refusal(b"ERR a client subscribes to %d channels at most" % CHANNELS_MAX)
 
 
@@ -59,6 +66,8 @@ class Subscriptions:
         """By channel or pattern, in the order of their coming."""
         self._globs: dict[bytes, Glob] = {}
         """Of the patterns."""
+        self._bytes = 0
+        """What the subscriptions of all clients take."""
         self.refusal: Refusal | None = None
         """What new subscribers are told, once this node will never hear a message again."""
 
@@ -72,10 +81,16 @@ class Subscriptions:
             if sum(map(len, client.subscribed.values())) >= CHANNELS_MAX:
                 replies.append(_TOO_MANY)
                 continue
+            if kind is Kind.PATTERN and len(name) > PATTERN_BYTES_MAX:
+                replies.append(PATTERN_TOO_LONG)
+                continue
+            size = 0 if name in client.subscribed.get(kind, ()) else SUBSCRIPTION_BYTES + len(name)
+            if client.subscribed_bytes + size > CLIENT_BYTES_MAX or self._bytes + size > NODE_BYTES_MAX:
+                replies.append(_TOO_LARGE)
+                continue
+            client.subscribed_bytes += size
+            self._bytes += size
             if kind is Kind.PATTERN:
-                if len(name) > PATTERN_BYTES_MAX:
-                    replies.append(PATTERN_TOO_LONG)
-                    continue
                 self._globs.setdefault(name, Glob(name))
             client.subscribed.setdefault(kind, {})[name] = None
             self._clients[kind].setdefault(name, {})[client] = None
@@ -105,6 +120,8 @@ class Subscriptions:
     def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
         clients = self._clients[kind][name]
         del clients[client]
+        client.subscribed_bytes -= SUBSCRIPTION_BYTES + len(name)
+        self._bytes -= SUBSCRIPTION_BYTES + len(name)
         if not clients:
             del self._clients[kind][name]
             if kind is Kind.PATTERN:

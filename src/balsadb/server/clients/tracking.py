@@ -23,7 +23,11 @@ from balsadb.server.clients.commands.client_state import ClientState, Interest
 from balsadb.server.clients.settings import TRACKED_KEYS
 
 KEYS_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of all keys that are remembered; past it clients must forget the oldest."""
+"""Bytes of all keys that are remembered, with their readers; past it clients must forget the oldest."""
+KEY_BYTES: Final = 256
+"""What a key takes besides its own bytes."""
+READER_BYTES: Final = 48
+"""What each of its readers takes."""
 CHANNEL: Final = b"__redis__:invalidate"
 
 
@@ -117,7 +121,9 @@ class Tracking:
                 readers = self._readers.get(key)
                 if readers is None:
                     readers = self._readers[key] = {}
-                    self._bytes += len(key)
+                    self._bytes += KEY_BYTES + len(key)
+                if interest not in readers:
+                    self._bytes += READER_BYTES
                 readers[interest] = request.seen_index
         self._trim()
 
@@ -129,7 +135,7 @@ class Tracking:
                 self._send(interest, [key])
 
     def _forget(self, key: bytes) -> list[Interest]:
-        self._bytes -= len(key)
+        self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(self._readers[key])
         return [interest for interest in self._readers.pop(key) if not interest.ended]
 
     # ---------------------------------------------------------------- changes
@@ -152,6 +158,7 @@ class Tracking:
             if seen >= change.index and not interest.ended:
                 continue  # it has read what the change has made
             del readers[interest]
+            self._bytes -= READER_BYTES
             if not (interest.ended or (interest.no_loop and _writer(change) is interest.client)):
                 self._send(interest, [key])
         if not readers:

@@ -86,6 +86,7 @@ class ClientState:
         "resp3",
         "subcommand",
         "subscribed",
+        "subscribed_bytes",
         "tracking",
         "user",
     )
@@ -128,6 +129,8 @@ class ClientState:
         """Set by CLIENT REPLY."""
         self.subscribed: dict[int, dict[bytes, None]] = {}
         """Channels and patterns that it listens to, by their kind (`subscriptions`)."""
+        self.subscribed_bytes = 0
+        """What they take."""
         self.tracking: Interest | None = None
         """What it wants to hear of keys; None for nothing. `Tracking.end` takes it away."""
         self.monitoring = False

@@ -14,6 +14,8 @@ from balsadb.server.clients.commands.view import NodeView
 
 PREFIXES_MAX: Final = 64
 """Prefixes of one client: each changed key is compared with all."""
+PREFIXES_BYTES_MAX: Final = 64 * 1024
+"""Their bytes."""
 _MODES: Final = {b"BCAST": Mode.BCAST, b"OPTIN": Mode.OPTIN, b"OPTOUT": Mode.OPTOUT}
 
 _ONE_TARGET: Final = Refusal(b"ERR A client can only redirect to a single other client")
@@ -30,6 +32,7 @@ _OPTION_SWITCHED: Final = Refusal(
     b"it with a different mode."
 )
 _TOO_MANY: Final = Refusal(b"ERR a client has %d prefixes at most" % PREFIXES_MAX)
+_TOO_LONG: Final = Refusal(b"ERR the prefixes of a client have %d bytes at most" % PREFIXES_BYTES_MAX)
 _NOT_CACHING: Final = Refusal(
     b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
     b"enabled"
@@ -88,6 +91,8 @@ def _check_prefixes(old: Sequence[bytes], new: Sequence[bytes]) -> None:
     """Refuse prefixes of which one begins with another: a client would hear of a key twice."""
     if len(old) + len(new) > PREFIXES_MAX:
         raise Refused(_TOO_MANY)
+    if sum(map(len, [*old, *new])) > PREFIXES_BYTES_MAX:
+        raise Refused(_TOO_LONG)
     for place, prefix in enumerate(new):
         for others, what in ((old, b"an existing"), (new[place + 1 :], b"another provided")):
             for other in others:

@@ -1,0 +1,107 @@
+"""What is kept of things whose size users choose is bounded in bytes, and not by their number alone."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv import cursors, deadlines, delta, headers
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.cursors import Cursors
+from balsadb.kv.deadlines import Deadlines, make_hint
+from balsadb.kv.delta import DeltaStore
+from balsadb.kv.features import AGREED, ROBUST
+from balsadb.kv.headers import Headers
+from balsadb.kv.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX
+from balsadb.kv.lua import patterns
+from balsadb.kv.memory import MemoryBase
+
+MIB = 1024 * 1024
+
+
+def at_level(fed, level: int) -> None:
+    fed.batch(*([RAISE_LEVEL, b"%d" % one] for one in AGREED if one <= level))
+
+
+def long_key(number: int, size: int = KEY_BYTES_MAX) -> bytes:
+    return (b"%06d" % number).ljust(size, b"k")
+
+
+def test_cursors_of_long_keys():
+    table = Cursors()
+    given = [table.cursor(long_key(number)) for number in range(200)]
+    known = [cursor for cursor in given if len(table.position(cursor)) == KEY_BYTES_MAX]
+    assert known == given[-cursors.POSITIONS_BYTES_MAX // KEY_BYTES_MAX :]
+
+
+def test_headers_of_long_keys():
+    kept = Headers()
+    for number in range(600):
+        kept.add(long_key(number), (b"v" * 300, 1, 0))
+        assert sum(map(len, kept.cells)) <= headers.HEADERS_BYTES_MAX + KEY_BYTES_MAX
+    assert long_key(599) in kept.cells
+
+
+def test_hints_of_long_keys_leave_memory_and_are_found_when_they_are_due():
+    base = MemoryBase()
+    index = Deadlines(base)
+    hints = [make_hint(1 + number, long_key(number, 4_096)) for number in range(4_000)]
+    for hint in hints:
+        index.set(hint)
+    base.hint_set.update(index.freeze())
+    index.written()
+    assert sum(map(len, index.known_due(10_000, len(hints)))) <= deadlines.NEAR_BYTES_MAX
+    found: list[bytes] = []
+    while due := index.due(10_000, EXPIRED_PER_ENTRY_MAX):
+        assert len(due) == EXPIRED_PER_ENTRY_MAX
+        found += due
+        for hint in due:
+            index.drop(hint)
+    assert found == hints
+
+
+def test_repeated_clearing_of_few_large_values_has_to_wait_for_memory():
+    store, value = DeltaStore(MemoryBase(), 0, 0), bytes(MIB)
+    for turn in range(1, 4):
+        for number in range(delta.CHANGES_BYTES_ABOUT // MIB * 2 // 5):
+            store.put(b"%d" % number, (value, turn, number))
+        store.clear()
+        assert store.discarded.leaving == (turn < 3)
+    while store.trim():
+        pass
+    assert store.discarded.bytes == 0
+
+
+def test_a_long_pattern_of_a_script_is_not_cached(fed):
+    at_level(fed, ROBUST)
+    patterns._read.cache_clear()
+    for size, cached in ((1_000, 0), (10, 1)):
+        assert fed.do([b"EVAL", b"return string.match('b', ARGV[1])", b"0", b"a." * size]) is None
+        assert patterns._read.cache_info().currsize == cached
+
+
+@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize(
+    "command", ["EXPIRE {} 100", "HSETNX {} other v", "RENAME {0} to{0}", "COPY {0} to{0}"]
+)
+def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_on(fed, command, level):
+    at_level(fed, level)
+    value = bytes(MIB)
+    for number in range(70):
+        fed.do([b"HSET", b"%d" % number, b"field", value])
+    replies = fed.batch(*(command.format(number) for number in range(70)))
+    done = sum(not str(reply).startswith("-TRYAGAIN") for reply in replies)
+    assert done in ((63, 64) if level >= ROBUST else (70,))
+
+
+def test_it_counts_once_in_an_entry(fed):
+    at_level(fed, ROBUST)
+    fed.do([b"HSET", b"h", b"field", bytes(MIB)])
+    assert fed.batch(*["EXPIRE h 100"] * 100) == [1] * 100
+
+
+def test_an_element_is_moved_as_a_whole_or_not_at_all_when_the_entry_is_nearly_full(fed):
+    at_level(fed, ROBUST)
+    fed.do([b"RPUSH", b"from", bytes(MIB)])
+    filling = [f"SETRANGE {number} {MIB // 2 - 100} x" for number in range(125)]
+    assert fed.batch(*filling, "LMOVE from to LEFT LEFT")[-1].startswith("-TRYAGAIN")
+    assert (fed.read("LLEN from"), fed.read("LLEN to")) == (1, 0)
