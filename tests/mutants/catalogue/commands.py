@@ -27,7 +27,8 @@ COMMANDS = (
         "DEL holds all values at once",
         "S5",
         100,
-        ("kv.commands.keys:delete", "space.header(key)", "space.get(key)"),
+        ("kv.keyspace:Keyspace.header", "self.records.peek(", "self.records.cell("),
+        ("kv.keyspace:Keyspace.header", "header_of(cell.record())", "cell.record()"),
     ),
     fuzzed(
         "MEMORY USAGE counts a page of large elements as any other",
