@@ -105,3 +105,15 @@ def test_an_element_is_moved_as_a_whole_or_not_at_all_when_the_entry_is_nearly_f
     filling = [f"SETRANGE {number} {MIB // 2 - 100} x" for number in range(125)]
     assert fed.batch(*filling, "LMOVE from to LEFT LEFT")[-1].startswith("-TRYAGAIN")
     assert (fed.read("LLEN from"), fed.read("LLEN to")) == (1, 0)
+
+
+@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("command", ["HEXPIRE h 1000", "HPERSIST h"])
+def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(fed, command, level):
+    at_level(fed, level)
+    fields, value = [str(number) for number in range(70)], bytes(MIB)
+    for field in fields:
+        fed.batch([b"HSET", b"h", field.encode(), value], f"HEXPIRE h 500 FIELDS 1 {field}")
+    assert fed.do(f"{command} FIELDS 2 0 1") == [1, 1]
+    reply = fed.do(f"{command} FIELDS 68 {' '.join(fields[2:])}")
+    assert reply[:9] == ("-TRYAGAIN" if level >= ROBUST else [1] * 9)

@@ -141,7 +141,7 @@ def run_batch(
         position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
         observed.reading = True
         reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
-        space.read_bytes += reply_bytes(reply)
+        space.read_bytes += len(reply) if type(reply) is bytes else reply_bytes(reply)
         replies.append(reply)
         observed.reading = False
         if stopwatch is not None:

@@ -13,6 +13,7 @@ from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse
 from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.commands.options import SECOND_MS
 from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
+from balsadb.kv.features import ROBUST
 from balsadb.kv.hashes import Hash
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.pages import HASH, Collection
@@ -265,6 +266,13 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
     return argv[at + 2 :]
 
 
+def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
+    """Take room in the entry for the values of fields, which are written again with another deadline."""
+    if space.level >= ROBUST:
+        for field in fields:
+            space.spend(len(found.get(field) or b""))
+
+
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     """HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...], and the like."""
     seen = find(space, argv[1])  # Redis refuses another type first
@@ -280,6 +288,8 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     fields = _take_fields(argv, 3 + len(conditions))
     if seen is None:
         return [-2] * len(fields)
+    if deadline > space.log_time_ms:
+        _spend_values(space, seen, fields)
     found, collection = own(space, argv)
     replies: list[Reply] = []
     for field in fields:
@@ -305,6 +315,7 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
     seen, fields = find(space, argv[1]), _take_fields(argv, 2)
     if seen is None:
         return [-2] * len(fields)
+    _spend_values(space, seen, fields)
     found, _ = own(space, argv)
     replies: list[Reply] = []
     for field in fields:
