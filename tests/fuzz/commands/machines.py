@@ -27,6 +27,8 @@ from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000
+REQUEST_STEPS_MAX = 8 * STEPS_MAX
+"""A transaction has the steps of four scripts, and as many for the elements that their commands look at."""
 COPIES = 16
 """Of what an entry writes and returns, with those that the fuzzer makes to compare it."""
 READ_ALL = {
@@ -198,7 +200,7 @@ def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> t
         "bytes written": machine.spent,
     }
     if b"script ended because" not in b"".join(shown["replies"]):  # a step that is refused counts, too
-        require(steps <= STEPS_MAX * len(outcome.replies), "bounded scripts", steps)
+        require(steps <= REQUEST_STEPS_MAX * len(outcome.replies), "bounded scripts", steps)
     messages.clear()
     return outcome.replies, shown
 
