@@ -21,8 +21,8 @@ def cited(folder: Path) -> dict[str, Path]:
     """Return the rules that the files of a folder name, each with one of the files."""
     found = {}
     for path in folder.rglob("*.py"):
-        for sentence in re.findall(r"\b[Rr]ules? [A-Z]\d[^.:;)]*|\([A-Z]\d\)", path.read_text()):
-            found |= dict.fromkeys(re.findall(r"\b[A-Z]\d\b", sentence), path)
+        for sentence in re.findall(r"\b[Rr]ules? [A-Z]\d[^.:;)]*|\([A-Z]\d+\)", path.read_text()):
+            found |= dict.fromkeys(re.findall(r"\b[A-Z]\d+\b", sentence), path)
     return found
 
 

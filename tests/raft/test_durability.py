@@ -54,7 +54,7 @@ def test_a_commit_index_alone_is_never_written_but_goes_along(log):
         log.append(entry)
     disk.next_write(1, 0)
     disk.persisted(1)
-    log.commit_index = 1
+    log.commit_index, log.applied_index = 2, 1  # only what is applied is stored as committed (rule S9)
     assert not disk.dirty(1, 0)
     log.append(entries_of([1, 1, 1])[2])
     write = disk.next_write(1, 0)

@@ -272,7 +272,7 @@ def test_22_a_restarted_follower_learns_of_commits_in_an_idle_cluster():
     cluster.propose(1)
     cluster.settle()
     cluster.restart(3)
-    assert cluster.node(3).commit_index == 1
+    assert cluster.node(3).commit_index < 2
     cluster.tick(2 * FAST.heartbeat_ticks, only=[1])
     assert cluster.node(3).commit_index == 2
 

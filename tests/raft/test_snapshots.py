@@ -472,7 +472,7 @@ def test_the_new_start_is_a_write_of_its_own_before_the_entries_behind_it():
     ready = server.up.ready(True)
     assert ready.write is not None
     assert (list(ready.write.entries), ready.write.start) == (behind_it, None)
-    assert ready.write.hard_state == HardState(1, 0, 22)
+    assert ready.write.hard_state is None, "they are not applied yet"
 
 
 def test_compaction_names_no_commit_beyond_what_is_written():

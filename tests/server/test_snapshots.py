@@ -45,7 +45,8 @@ class FakeReplica:
     def __init__(self, base: int = 0, snapshot_index: int = 40, applied: int = 0) -> None:
         self.least = 0
         """Older states are of no use."""
-        core = SimpleNamespace(wants=lambda index: index >= self.least)
+        core = SimpleNamespace(wants=lambda index: index >= self.least, wanted_index=0)
+        self.gate = SimpleNamespace(diverged=0)
         self.node = SimpleNamespace(first_index=base + 1, core=core)
         self.snapshot_index = snapshot_index
         self.machine = SimpleNamespace(applied_index=applied)

@@ -36,7 +36,7 @@ from balsadb.storage.opening import open_log
 from balsadb.storage.sole_voter import make_sole_voter
 from balsadb.storage.state import StateDirectory, StateStore
 from balsadb.storage.survivors import survivor
-from balsadb.storage.view import apply_entry, first_members
+from balsadb.storage.view import apply_stored, first_members
 
 NEW_ID = b"\x99" * 16
 TERM = 12
@@ -79,7 +79,7 @@ def _bring_to(node, index):
     store = StateStore(states.current().path)
     machine = StateMachine((1, 2, 3), store, None)
     for entry in ENTRIES[:index]:
-        apply_entry(machine, entry)
+        apply_stored(machine, entry, {})
     sole_voter._bring(machine, store)
     store.close()
 
@@ -109,7 +109,7 @@ class Started:
         )
         self.machine = StateMachine(first_members(directory.meta, self.recovered), store, held)
         for entry in wal.read(self.machine.applied_index + 1, self.recovered.last_index, 1 << 20):
-            apply_entry(self.machine, entry)
+            apply_stored(self.machine, entry, {})
         self.replies = [
             self.machine.apply_commands(entry.index, entry.term, entry.time_ms, payload_of(entry)).replies
             for entry in then
@@ -129,7 +129,7 @@ def whole_machine():
     """A machine that has applied the whole log and the new configuration behind it."""
     machine = StateMachine((1, 2, 3))
     for entry in [*ENTRIES, membership(7, TERM, EXPECTED)]:
-        apply_entry(machine, entry)
+        apply_stored(machine, entry, {})
     return machine
 
 

@@ -61,9 +61,14 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Classes of keyspace events that clients want to hear of (`kv.event_classes`)."""
     kinds: tuple[tuple[int, ...], ...] = ()
     """How many collections of each kind each database has."""
+    checksum: int = 0
+    """Of the effects of all entries since feature level 4 (`kv.checksum`)."""
+    appliers: bytes = b""
+    """The newest appliers as their entry carried them (`replica.appliers`); empty before the first."""
 
 
 _DECODER: Final = Decoder(Bookkeeping)
+_FIELDS_WITHOUT_ROBUST: Final = Bookkeeping.__struct_fields__.index("checksum")
 
 
 def decode_bookkeeping(data: bytes) -> Bookkeeping:
@@ -82,6 +87,8 @@ def decode_bookkeeping(data: bytes) -> Bookkeeping:
 
 def encode_bookkeeping(bookkeeping: Bookkeeping) -> bytes:
     """Return the bookkeeping as it stands in a checkpoint."""
+    if bookkeeping.version < STATE_VERSION:
+        return msgspec.msgpack.encode(msgspec.structs.astuple(bookkeeping)[:_FIELDS_WITHOUT_ROBUST])
     return msgspec.msgpack.encode(bookkeeping)
 
 

@@ -43,6 +43,10 @@ class Digests:
         """Hex digest by log index, ascending. Replicated state: a digest covers those before it."""
         self._waiting: list[list[Reply]] = []
 
+    def load(self, kept: Iterable[tuple[int, bytes]]) -> None:
+        """Have these digests, and no reply that waits."""
+        self.kept, self._waiting = dict(kept), []
+
     def request(self, index: int) -> Reply:
         """Return the reply `[index, digest]`, whose digest follows when the entry is done."""
         reply: list[Reply] = [index, None]

@@ -1,7 +1,8 @@
 """Running argument vectors against a keyspace: one, a batch with its local slots, a transaction.
 
-Everything here is total: whatever a payload of a known version holds, each command of it gets a reply, and a
-command that can't run changes nothing.
+Whatever a payload of a known version holds, each command of it gets a reply, and a command that can't run
+changes nothing. An exception is a bug or a lack of memory: that of a read becomes an error reply here, that
+of a command in the log is left to the caller (rule S9).
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
+from balsadb.errors import LocalFault
 from balsadb.kv.account import AccountView
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.batch_content import Asker, SelectedAsker
@@ -23,6 +25,7 @@ from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.databases import DATABASES
 from balsadb.kv.event_classes import MISS
 from balsadb.kv.events import run_telling, tell_misses
+from balsadb.kv.faults import ALL_COMMANDS, Fault
 from balsadb.kv.features import ROBUST, TYPES, UNSHARED
 from balsadb.kv.key_specs import key_places
 from balsadb.kv.keyspace import Keyspace
@@ -35,6 +38,7 @@ from balsadb.kv.refusals import (
     NOT_LOGGED,
     NOT_ONCE,
     OVER_BUDGET,
+    READ_FAILED,
     READ_ONLY_SCRIPT,
     REPLY_TOO_LONG,
     REPLY_WITHHELD,
@@ -44,6 +48,8 @@ from balsadb.kv.refusals import (
     USES_NOT_COUNTED,
     WRONG_ARITY_IN_SCRIPT,
     Refused,
+    skipped,
+    undone,
     unknown_command,
     wrong_arity,
 )
@@ -140,7 +146,10 @@ def run_batch(
     for slot, argv in reads:
         position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
         observed.reading = True
-        reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
+        try:
+            reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
+        except Exception as error:
+            reply = read_failed(space, argv, error)
         space.read_bytes += len(reply) if type(reply) is bytes else reply_bytes(reply)
         replies.append(reply)
         observed.reading = False
@@ -170,9 +179,11 @@ def _run_for(
             space.select(min(asker.database, DATABASES - 1))
         space.asker, space.sessions.asker = account, b"" if account is None else asker.user
         while position < end:
-            argv = commands[position]
+            argv, space.position = commands[position], position
             # Of a transaction each command is looked at when it runs, and how it ends is no command.
-            checked = account is not None and not (argv and argv[0] in _HEADERS)
+            checked = (
+                account is not None and not (argv and argv[0] in _HEADERS) and not _skips(space, position)
+            )
             refusal = account.refuse(argv) if account is not None and checked else None
             if refusal is None:
                 start, position = position, _run(space, commands, position, position + 1, replies)
@@ -204,12 +215,13 @@ def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
 
 def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
     """Run the commands from `position` to before `stop`; return where to go on."""
-    stopwatch = space.observed.stopwatch
+    stopwatch, skipping = space.observed.stopwatch, len(space.skips) > 0
     while position < stop:
-        argv = commands[position]
+        argv, space.position = commands[position], position
         runner = LOGGED.get(argv[0]) if argv else None
-        if runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
-            space.position = position
+        if skipping and _skips(space, position):
+            reply, position = _skip(space, commands, position)
+        elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
             try:
                 reply = run_telling(runner[0], space, argv) if space.events else runner[0](space, argv)
             except Refused as refused:
@@ -226,7 +238,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
         elif space.spent > CHANGE_BYTES_MAX:
             reply = OVER_BUDGET
         else:
-            reply = _run_oddly_written(space, argv, position)
+            reply = _run_oddly_written(space, argv)
         if type(reply) is not _STATUS:
             # rule S5: a few bytes of log can ask for gigabytes of replies, on every replica.
             space.spent += _size(space, reply)
@@ -239,14 +251,13 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
     return position
 
 
-def _run_oddly_written(space: Keyspace, argv: list[bytes], position: int) -> Reply:
+def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command whose name is in mixed case, or refuse one that does not fit the table."""
     command = _fitting(argv)
     if isinstance(command, Refusal):
         return command
     if command.handler is None or command.unlogged:
         return NOT_LOGGED
-    space.position = position
     reply = _call(command.handler, space, argv)
     if reply is OVER_BUDGET:
         space.spent = _EXHAUSTED
@@ -266,6 +277,60 @@ def _fitting(argv: list[bytes]) -> Command | Refusal:
     if command is None:
         return unknown_command(argv)
     return command if command.check_arity(len(argv)) else wrong_arity(command.name)
+
+
+# ---------------------------------------------------------------- commands that raise
+
+
+def _skips(space: Keyspace, position: int) -> int:
+    """Return how many verdicts are about the command at a position."""
+    return space.skips.count(position) + (ALL_COMMANDS in space.skips) if space.skips else 0
+
+
+def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
+    """Refuse a command or a transaction as a verdict says; also return the position of its last command.
+
+    Its session notes the error, or another copy could run although the client was told that nothing was done
+    (rule S2). A second verdict means that even this has raised.
+    """
+    argv, last = commands[position], position
+    refusal = undone(space.index) if position in space.skips else skipped(space.index)
+    note: CommandRecord | None = None
+    if argv and argv[0] in _HEADERS:
+        count = _count(argv, len(commands) - position - 1)
+        last += len(commands) if count is None else count
+        if argv[0] == ONCE_EXEC and count is not None:
+            note = CommandRecord(checksum_of(commands[position + 1 : last + 1]))
+    elif len(argv) > ONCE_WORDS and lookup(argv[0]) is _ONCE:
+        note = CommandRecord(checksum_of(argv[ONCE_WORDS:]))
+    reply: Reply = refusal
+    if note is not None and _skips(space, position) == 1:
+        attempt = Attempt(note)
+        reply = attempt.begin(space, argv)
+        if attempt.admitted:
+            reply = attempt.end(space, refusal)
+    space.position = last
+    return reply, last
+
+
+def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
+    """Answer a read that has raised. It has changed nothing and ran on this node alone."""
+    if isinstance(error, LocalFault):
+        raise error
+    space.recover()
+    space.observed.failed_reads.append(Fault(0, 0, name_of(argv), error))
+    return READ_FAILED
+
+
+def name_of(argv: list[bytes]) -> str:
+    """Return what the log calls a command: its name in the table, and never a client's own words."""
+    word = argv[0] if argv else b""
+    command = lookup(word)
+    if word == ASKED or (command is _ONCE and len(argv) > ONCE_WORDS):
+        return name_of(argv[ASKED_WORDS if word == ASKED else ONCE_WORDS :])
+    if command is not None:
+        return command.name.decode()
+    return "EXEC" if word in _HEADERS else word.decode() if word in LOGGED else "unknown"
 
 
 # ---------------------------------------------------------------- transactions
@@ -338,7 +403,6 @@ def _run_transaction_once(
         return BAD_TRANSACTION
     if space.spent > CHANGE_BYTES_MAX:
         return OVER_BUDGET
-    space.position = position
     words = commands[position + 1 : position + 1 + count]
     attempt = Attempt(CommandRecord(checksum_of(words)))
     reply = attempt.begin(space, commands[position])
@@ -500,7 +564,10 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
     for argv in commands:
         command = lookup(argv[0]) if argv else None
         refused = command is not None and (command.unlogged or b"no_multi" in command.flags)
-        reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
+        try:
+            reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
+        except Exception as error:
+            return read_failed(space, argv, error)
         if isinstance(reply, Blocked):
             reply = reply.otherwise
         size += _size(space, reply)

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
+import google_crc32c
+
 from balsadb.kv.account import AccountView, UsersView
 from balsadb.kv.cell import Cell
 from balsadb.kv.chance import Chance
@@ -26,7 +28,7 @@ from balsadb.kv.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, 
 from balsadb.kv.names import FIRST_OTHER, NAMED, end_of, pages_of
 from balsadb.kv.observed import Observed, Publication
 from balsadb.kv.overlay import OverlayStore
-from balsadb.kv.pages import UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
+from balsadb.kv.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.record_space import RecordSpace
 from balsadb.kv.records import Record, StringRecord, deadline_of
 from balsadb.kv.refusals import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
@@ -39,6 +41,16 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
+_NOTED_BYTES_MAX: Final = 4_096
+"""Of a longer value the effects hold the checksum, so that it is not copied."""
+
+
+def _noted(value: Value) -> object:
+    """Return what stands for a value among the effects."""
+    if isinstance(value, bytes):
+        return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
+    assert isinstance(value, Collection)
+    return value.kind, value.count
 
 
 def _is_collection(cell: Cell | None) -> bool:
@@ -66,6 +78,7 @@ class Keyspace(RecordSpace):
         "scripting",
         "scripts",
         "sessions",
+        "skips",
         "spent",
         "steps",
         "users",
@@ -107,6 +120,8 @@ class Keyspace(RecordSpace):
         self.luck = 0
         """What makes a read between entries draw otherwise than the one before; 0 for all that is in the
         log."""
+        self.skips: tuple[int, ...] = ()
+        """Positions in the entry under way that verdicts have said to skip (rule S9)."""
         self.spent = 0
         """Bytes written by the entry under way (rule S5)."""
         self.read_bytes = 0
@@ -151,6 +166,7 @@ class Keyspace(RecordSpace):
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
         inner.records.merge()
+        self.effects += inner.effects
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
         self.libraries = inner.libraries
@@ -163,6 +179,19 @@ class Keyspace(RecordSpace):
         assert isinstance(inner.records, OverlayStore)
         inner.records.discard()
         inner.observed.discard()
+        inner.effects.clear()
+
+    def recover(self) -> None:
+        """Be as between two commands, after one has raised."""
+        self._inner = self.asker = None
+        self.sessions.asker = b""
+        self.scripting = self.luck = 0
+        self.select(0)
+
+    @property
+    def inner_position(self) -> int:
+        """Position of the command that ran last in a transaction."""
+        return 0 if self._inner is None else self._inner.position
 
     @property
     def date_ms(self) -> int:
@@ -230,6 +259,9 @@ class Keyspace(RecordSpace):
             if observed.every or observed.awaited:
                 observed.note(key, self.position)
             direct.write(key, value, self.index, self.position, 0)
+            self.effects.append(
+                (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else _noted(value), 0)
+            )
         else:
             self._set(self.name(key), value, 0)
         return None
@@ -265,6 +297,7 @@ class Keyspace(RecordSpace):
             self.count_kind(value.kind, 1)
         self.observed.note(name, self.position)
         self.records.write(name, value, self.index, self.position, deadline_ms)
+        self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
 
     def _release(self, value: Value, successor: Value | None = None) -> None:
         """Drop the pages of a collection that is not there any more, in constant time.
@@ -353,6 +386,7 @@ class Keyspace(RecordSpace):
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Take a key away by its name. The pages of a collection that has `moved` to another key stay."""
         self.records.remove(name)
+        self.effects.append((self.database, self.key(name), None))
         self.observed.note(name, self.position)
         value = record[0]
         if isinstance(value, Collection):
@@ -416,6 +450,7 @@ class Keyspace(RecordSpace):
         self.observed.note(name, self.position)
         page = self.own_page(name)
         assert isinstance(page, Collection)
+        self._note_owned(key, page)
         return page
 
     def own_unseen(self, key: bytes) -> Collection:
@@ -424,7 +459,14 @@ class Keyspace(RecordSpace):
         assert record is not None
         page = self.records.own(self.name(key), record[1], record[2])
         assert isinstance(page, Collection)
+        self._note_owned(key, page)
         return page
+
+    def _note_owned(self, key: bytes, collection: Collection) -> None:
+        """Note whose items the effects that follow are."""
+        self.effects.append(
+            (self.database, key, collection if collection.kind == STREAM else collection.kind)
+        )
 
     def settle(self, key: bytes, collection: Collection) -> None:
         """End the change of a collection: an empty one goes, and its key with it."""
@@ -448,6 +490,7 @@ class Keyspace(RecordSpace):
             self.records.drop([pages_of(self.generation, collection.birth)], collection.pages)
             self.count_pages(-collection.pages)
         collection.birth, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
+        self.effects.append("renew")
         collection.roots[:] = [empty_leaf() for _ in range(trees)]
         collection.measure()
         return collection
@@ -465,12 +508,14 @@ class Keyspace(RecordSpace):
     def clear(self) -> None:
         """Take all keys of all databases away."""
         self.records.clear()
+        self.effects.append("clear")
         self.databases.clear()
         self.observed.uprooted = True
         self.select(self.database)
 
     def clear_database(self) -> None:
         """Take all keys of the database away, in constant time."""
+        self.effects.append(("clear", self.database))
         if self.databases.is_alone(self.database):
             self.clear()
             return

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from itertools import chain, repeat, takewhile
 from typing import Final
 
-from balsadb.errors import InvariantError
-from balsadb.kv import expiry
+from balsadb.errors import InvariantError, LocalFault
+from balsadb.kv import checksum, expiry
 from balsadb.kv.awaited import ANY_KIND, Awaited
 from balsadb.kv.batch import decode_batch
 from balsadb.kv.batch_content import AskedBatch, Asker, Batch, SelectedBatch
@@ -24,9 +24,19 @@ from balsadb.kv.databases import DATABASES
 from balsadb.kv.deadlines import split_hint
 from balsadb.kv.delta import DeltaStore
 from balsadb.kv.digests import Digests, hash_state
-from balsadb.kv.execution import READS, run_batch, run_inside, run_read, run_read_transaction, takes_long
+from balsadb.kv.execution import (
+    READS,
+    name_of,
+    read_failed,
+    run_batch,
+    run_inside,
+    run_read,
+    run_read_transaction,
+    takes_long,
+)
 from balsadb.kv.expiring_keys import ExpiringKeys
-from balsadb.kv.features import TYPES
+from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, EntryFailed, Fault
+from balsadb.kv.features import ROBUST, TYPES
 from balsadb.kv.history import Change, History
 from balsadb.kv.keyspace import Keyspace
 from balsadb.kv.libraries import Libraries
@@ -44,6 +54,7 @@ from balsadb.kv.sessions import Sessions
 from balsadb.kv.users import Users
 
 _READS: Final = READS  # an imported name is looked up each time, compiled or not
+_ROBUST: Final = ROBUST
 
 _END_OF_ENTRY: Final = 2**32
 """A position behind every command of an entry."""
@@ -88,8 +99,8 @@ def load_sessions(base: Base, bookkeeping: Bookkeeping) -> Sessions:
     return Sessions.load(base.sessions(), bookkeeping.log_time_ms, bookkeeping.term_time_ms, by_user)
 
 
-def _plain_records(store: DeltaStore) -> Iterator[tuple[bytes, tuple[object, ...]]]:
-    for name, record in store.sorted_items():
+def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, tuple[object, ...]]]:
+    for name, record in records:
         yield unquoted(name), _plain(record)
 
 
@@ -126,6 +137,11 @@ class StateMachine:
         """Voters and learners of the configuration in force."""
         self.configuration = b""
         """That configuration as its entry carried it; empty before the first MEMBERSHIP entry."""
+        self.appliers = b""
+        """Who may apply entries, as the newest entry about that carried it (`replica.appliers`)."""
+        self.checksum = 0
+        """Of the effects of all entries since feature level 4 (rule S10)."""
+        self._records_seen = 0
         self.alarms = 0
         """Malformed payloads met. Not part of the state: it counts what this process saw."""
         self.store = DeltaStore(MemoryBase() if base is None else base, 0, cache_bytes_max, presence)
@@ -138,7 +154,12 @@ class StateMachine:
         self._space.inside = run_inside
         self._space.history = History()
         self.users = Users()
-        self._space.users = self.users
+        """By whom clients are let in. A rollback does not take them back."""
+        self._space.users = self._users = self.users
+        self._users_index = 0
+        """After a rollback: from which entry on `users` are those of the state again."""
+        self._written = self._bookkeeping()
+        """That of the state in the base."""
         if bookkeeping is not None and base is not None:
             self.restore(base, bookkeeping)
 
@@ -147,15 +168,36 @@ class StateMachine:
 
         `sessions` are those of the base (`load_sessions`), if the caller has read them before.
         """
+        self._space.users = self._users = self.users
+        self._users_index = 0
+        self._load(base, bookkeeping, sessions)
+
+    def roll_back(self) -> None:
+        """Go back to the newest written checkpoint, after `EntryFailed`. No other may be waiting."""
+        self._users_index = max(self._users_index, self.applied_index)
+        self._space.users = self._users = Users()
+        self._load(self.store.base, self._written, None)
+        self._show_users()
+
+    def _show_users(self) -> None:
+        if self.applied_index >= self._users_index:
+            self.users.load(self._users.data)
+            self._space.users = self._users = self.users
+            self._space.recover()
+            self._users_index = 0
+
+    def _load(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> None:
+        self._written = bookkeeping
         self.store.restore(base, bookkeeping.keys)
+        self.appliers, self.checksum = bookkeeping.appliers, bookkeeping.checksum
         self.applied_index = bookkeeping.index
         self.applied_term = bookkeeping.term
         self.log_time_ms = bookkeeping.log_time_ms
         self.members = frozenset(bookkeeping.members)
         self.configuration = bookkeeping.configuration
         self.origins = {node: Origin(boot, last) for node, boot, last in bookkeeping.origins}
-        self._digests.kept = dict(bookkeeping.digests)
-        self.users.load(bookkeeping.users)
+        self._digests.load(bookkeeping.digests)
+        self._users.load(bookkeeping.users)
         self._space.level, self._space.ahead_ms = bookkeeping.level, bookkeeping.ahead_ms
         self._space.scripts.load(bookkeeping.scripts)
         self._space.libraries = Libraries(bookkeeping.libraries)
@@ -163,40 +205,49 @@ class StateMachine:
         self._space.history.begin(bookkeeping.index)
         self._space.choose_events(bookkeeping.events)
         self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)
-        self._space.select(0)
+        self._space.effects.clear()
         self.sessions = load_sessions(base, bookkeeping) if sessions is None else sessions
         self._space.sessions = self.sessions
+        self._space.recover()
         self._expiring = (self.sessions, *self._expiring[1:])
         self._pass_time()
 
     def freeze(self) -> Checkpoint:
         """Take what changed since the newest checkpoint, and all the rest of the state, into a checkpoint
         (rule C2)."""
-        level, databases = self.level, self._space.databases
-        checkpoint = self.store.freeze(
-            Bookkeeping(
-                version=version_of(self.users.data, level),
-                index=self.applied_index,
-                term=self.applied_term,
-                log_time_ms=self.log_time_ms,
-                members=tuple(sorted(self.members)),
-                configuration=self.configuration,
-                origins=tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items())),
-                digests=tuple(self._digests.kept.items()),
-                term_time_ms=self.sessions.term_ms,
-                users=self.users.data,
-                level=level,
-                databases=databases.plain() if level else (),
-                births=databases.births if level else 0,
-                ahead_ms=self.ahead_ms,
-                scripts=self._space.scripts.plain(),
-                libraries=self._space.libraries.kept,
-                events=self._space.classes,
-                kinds=tuple(databases.kinds) if level else (),
-            )
-        )
+        checkpoint = self.store.freeze(self._bookkeeping())
         checkpoint.sessions = self.sessions.freeze()
         return checkpoint
+
+    def written(self, checkpoint: Checkpoint) -> None:
+        """Note that the base has the oldest checkpoint."""
+        self.store.written(checkpoint)
+        self._written = checkpoint.bookkeeping
+
+    def _bookkeeping(self) -> Bookkeeping:
+        level, databases = self.level, self._space.databases
+        return Bookkeeping(
+            version=version_of(self._users.data, ROBUST if self.appliers else level),
+            index=self.applied_index,
+            term=self.applied_term,
+            log_time_ms=self.log_time_ms,
+            members=tuple(sorted(self.members)),
+            configuration=self.configuration,
+            origins=tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items())),
+            digests=tuple(self._digests.kept.items()),
+            term_time_ms=self.sessions.term_ms,
+            users=self._users.data,
+            level=level,
+            databases=databases.plain() if level else (),
+            births=databases.births if level else 0,
+            ahead_ms=self.ahead_ms,
+            scripts=self._space.scripts.plain(),
+            libraries=self._space.libraries.kept,
+            events=self._space.classes,
+            kinds=tuple(databases.kinds) if level else (),
+            checksum=self.checksum,
+            appliers=self.appliers,
+        )
 
     @property
     def programs(self) -> tuple[int, int, int]:
@@ -261,9 +312,19 @@ class StateMachine:
             if name.startswith(prefix):
                 yield name[len(prefix) :]
 
+    def _all_records(self) -> Iterator[tuple[bytes, Record]]:
+        for item in self.store.sorted_items():
+            self._records_seen += 1
+            yield item
+
+    @property
+    def progress(self) -> tuple[int, int, int]:
+        """Changes with each command of the log, and with each record of a digest, which may take minutes."""
+        return self.applied_index, self._space.position, self._records_seen
+
     def count_types(self) -> list[Share]:
         """Count keys, elements and bytes by database and type, by a look at every record."""
-        return count_types(self.store.sorted_items(), self._space.databases)
+        return count_types(self._all_records(), self._space.databases)
 
     # ----------------------------------------------------------------- entries
 
@@ -275,16 +336,29 @@ class StateMachine:
         payload: bytes,
         reads: Sequence[tuple[int, list[bytes]]] = (),
         batch: Batch | None = None,
+        skips: tuple[int, ...] = (),
     ) -> Outcome:
         """Apply a COMMANDS entry, whatever its payload holds. The payload's origin gives the decoded `batch`,
         too.
 
         `reads` are local slots (rule P6): (position in the flat batch, argument vector), ascending. They run
         right before the command at their position, or at the end, and change nothing; so they may differ
-        between replicas. Raises UnknownFormat when this version can't read the payload.
+        between replicas. `skips` are the positions that verdicts have said to skip (rule S9).
+
+        Raises UnknownFormat when this version can't read the payload, and EntryFailed.
         """
         batch = batch or decode_batch(payload)
-        self._advance(index, term, time_ms)
+        self._advance(index, term, time_ms, skips)
+        try:
+            outcome = self._run(payload, reads, batch)
+        except Exception as error:
+            position = self._space.position
+            command = "" if batch is None else self._name_at(batch.commands, position)
+            raise self._failed(error, position, command) from error
+        self._end(outcome.ran)
+        return outcome
+
+    def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
         if batch is None:
             self.alarms += 1  # a deterministic no-op: stopping would stop every replica (rule S4)
             return _MALFORMED
@@ -293,9 +367,41 @@ class StateMachine:
         self.sessions.newest.enter(payload)
         askers: Sequence[Asker] = batch.askers if isinstance(batch, (AskedBatch, SelectedBatch)) else ()
         replies = run_batch(self._space, batch.commands, reads, askers)
-        if self._digests.wanted:
-            self._digests.fulfil(index, self.digest())
         return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
+
+    def _name_at(self, commands: list[list[bytes]], position: int) -> str:
+        """Name the command that has raised; of a transaction, the one in it."""
+        name = name_of(commands[position]) if position < len(commands) else "unknown"
+        inner = self._space.inner_position
+        if name == "EXEC" and position < inner < len(commands):
+            return f"{name_of(commands[inner])} in EXEC"
+        return name
+
+    def _failed(self, error: Exception, position: int, command: str) -> Exception:
+        """Return what to raise for an exception in the entry under way, which does not count as applied."""
+        if isinstance(error, LocalFault):
+            raise error
+        self.applied_index -= 1
+        return EntryFailed(Fault(self.applied_index + 1, position, command, error))
+
+    def _end(self, ran: bool) -> None:
+        """End an entry: add its effects to the checksum, and make the digest that it has asked for."""
+        space, sessions = self._space, self.sessions
+        try:
+            if space.level >= _ROBUST:
+                # Of the small parts of the state their sizes have to do.
+                programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
+                space.effects.append(
+                    (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
+                )
+                self.checksum = checksum.extend(self.checksum, space.effects)
+            space.effects.clear()
+            if self._digests.wanted:
+                self._digests.fulfil(self.applied_index, self.digest())
+        except Exception as error:
+            raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
+        if self._users_index:
+            self._show_users()
 
     @property
     def spent(self) -> int:
@@ -410,9 +516,13 @@ class StateMachine:
         """Keep what the newest entry has changed for clients that follow changes, and return it."""
         return self._space.history.add(self.applied_index, self.observed, self.store)
 
-    def apply_empty(self, index: int, term: int, time_ms: int) -> None:
-        """Apply a NOOP or CLOCK entry."""
-        self._advance(index, term, time_ms)
+    def apply_empty(
+        self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
+    ) -> None:
+        """Apply a NOOP or CLOCK entry. Raises EntryFailed."""
+        self._advance(index, term, time_ms, skips)
+        self.appliers = appliers or self.appliers
+        self._end(False)
 
     def apply_membership(
         self,
@@ -422,31 +532,39 @@ class StateMachine:
         members: tuple[int, ...],
         removed: tuple[int, ...],
         payload: bytes,
+        skips: tuple[int, ...] = (),
     ) -> None:
         """Apply a MEMBERSHIP entry: `members` vote or learn from here on, `removed` never come back."""
-        self._advance(index, term, time_ms)
+        self._advance(index, term, time_ms, skips)
         self.members = frozenset(members)
         self.configuration = payload
         for node in removed:
             self.origins.pop(node, None)  # rule P5
+        self._end(False)
 
-    def _advance(self, index: int, term: int, time_ms: int) -> None:
+    def _advance(self, index: int, term: int, time_ms: int, skips: tuple[int, ...]) -> None:
         if index != self.applied_index + 1 or term < self.applied_term:
             raise InvariantError(
                 f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
                 f"{self.applied_term}"
             )
-        self.applied_index = index
-        if term > self.applied_term:
-            # A new term gives sessions more time (rule S6), but none whose time was over: clients were told.
-            self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
-        if time_ms > self.log_time_ms:
-            self.log_time_ms = time_ms
-        self.sessions.clock(self.log_time_ms, term > self.applied_term)
-        self.applied_term = term
-        self._space.index, self._space.position = index, 0
-        # The one place where time removes anything: before the entry's own commands, whatever its kind.
-        expiry.expire(self._expiring, index, self.log_time_ms)
+        self.applied_index, self._space.skips = index, skips
+        expires = len(skips) == 0 or EXPIRY not in skips
+        try:
+            if expires and term > self.applied_term:
+                # A new term gives sessions more time (rule S6), but none whose time was over: clients were
+                # told.
+                self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
+            if time_ms > self.log_time_ms:
+                self.log_time_ms = time_ms
+            self.sessions.clock(self.log_time_ms, term > self.applied_term)
+            self.applied_term = term
+            self._space.index, self._space.position = index, 0
+            # The one place where time removes anything: before the entry's own commands, whatever its kind.
+            if expires:
+                expiry.expire(self._expiring, index, self.log_time_ms)
+        except Exception as error:
+            raise self._failed(error, EXPIRY, "expiry") from error
         self.observed.disown()
         self._pass_time()
 
@@ -481,12 +599,14 @@ class StateMachine:
     def read(self, argv: list[bytes]) -> Reply:
         """Answer a READ command from the state as it is."""
         runner = _READS.get(argv[0]) if argv else None
-        if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
-            try:
+        try:
+            if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
                 return runner[0](self._space, argv)
-            except Refused as refused:
-                return refused.refusal
-        return run_read(self._space, argv)
+            return run_read(self._space, argv)
+        except Refused as refused:
+            return refused.refusal
+        except Exception as error:
+            return read_failed(self._space, argv, error)
 
     def read_transaction(self, commands: Sequence[list[bytes]]) -> Reply:
         """Answer an EXEC of reads alone."""
@@ -506,13 +626,15 @@ class StateMachine:
             self.sessions.term_ms,
             len(self.sessions),
         )
-        if self.users.data:  # without any, the digest is what nodes say that know of none
-            header = (*header, self.users.data)
+        if self._users.data:  # without any, the digest is what nodes say that know of none
+            header = (*header, self._users.data)
         if self.level:
             databases = self._space.databases
             state = databases.plain(), databases.births, self.ahead_ms, self._space.scripts.plain()
             header = (*header, self.level, *state, *self._space.libraries.kept)
+        if self.checksum or self.appliers:
+            header = (*header, self.checksum, self.appliers)
         if self.events:
             header = (*header, self.events)
-        items = chain(_plain_records(self.store), self.sessions.sorted_items())
+        items = chain(_plain_records(self._all_records()), self.sessions.sorted_items())
         return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
+from balsadb.kv.faults import Fault
+
 UNOWNED: Final = -1
 """Position of a change that no command has made: the key has expired."""
 
@@ -79,6 +81,7 @@ class Observed:
         "changes",
         "every",
         "expired",
+        "failed_reads",
         "following",
         "hits",
         "messages",
@@ -107,6 +110,8 @@ class Observed:
         """True when a whole database was emptied or exchanged: no name need mean the same key as before."""
         self.messages: list[Publication] = []
         """What was published."""
+        self.failed_reads: list[Fault] = []
+        """Reads that have raised an exception."""
         self.reading = True
         """False while a key is looked up for another reason than a client's read."""
         self.hits = self.misses = self.expired = 0

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Final, TypeAlias
 
+from balsadb.errors import LocalFault
 from balsadb.kv.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
 from balsadb.kv.cell import Cell
 from balsadb.kv.command import Command, Kind
@@ -111,22 +112,16 @@ def cold_names(
 
     They are added to `needs`, too.
     """
-    store = space.store
     found: list[bytes] = []
-    if store.complete:
+    if space.store.complete:
         return found
     for argv in commands:
-        chosen = database
-        if argv and argv[0] == ASKED:
-            chosen, argv = int(argv[3]), argv[ASKED_WORDS:]
-        space.select(chosen)
-        names = [space.name(key) for key in _keys(argv, space.is_plain)]
-        missing = [name for name in names if not store.is_resident(name)]
-        need = _need(argv) if missing else _VALUE
-        if need is not _VALUE:
-            missing = [name for name in missing if not store.has_header(name)]
-        if not missing and need is not _HEADER:
-            missing, need = _missing_pages(space, names, argv), _VALUE
+        try:
+            missing, need = _cold_names_of(space, argv, database)
+        except LocalFault:
+            raise
+        except Exception:
+            continue  # if it raises again when it runs, it is dealt with there (rule S9)
         found += missing
         if needs is not None:
             for name in missing:
@@ -134,6 +129,22 @@ def cold_names(
                     needs[name] = need
     space.select(0)
     return found
+
+
+def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tuple[list[bytes], Need]:
+    store = space.store
+    chosen = database
+    if argv and argv[0] == ASKED:
+        chosen, argv = int(argv[3]), argv[ASKED_WORDS:]
+    space.select(chosen)
+    names = [space.name(key) for key in _keys(argv, space.is_plain)]
+    missing = [name for name in names if not store.is_resident(name)]
+    need = _need(argv) if missing else _VALUE
+    if need is not _VALUE:
+        missing = [name for name in missing if not store.has_header(name)]
+    if not missing and need is not _HEADER:
+        missing, need = _missing_pages(space, names, argv), _VALUE
+    return missing, need
 
 
 def _missing_pages(space: Keyspace, names: list[bytes], argv: Sequence[bytes]) -> list[bytes]:

@@ -28,6 +28,7 @@ class RecordSpace:
         "_prefix",
         "database",
         "databases",
+        "effects",
         "generation",
         "index",
         "legacy_looked",
@@ -45,6 +46,8 @@ class RecordSpace:
         """Where the keys are; commands go through the methods here."""
         self._direct = records if isinstance(records, DeltaStore) else None
         """The same where no transaction is between."""
+        self.effects: list[object] = []
+        """The changes of the entry under way, for its checksum (`kv.checksum`)."""
         self.databases = Databases()
         self.select(0)
         self._overdue = False

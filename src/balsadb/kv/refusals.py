@@ -173,3 +173,23 @@ def unknown_subcommand(family: bytes, name: bytes) -> Refusal:
 def _text(word: bytes, size: int) -> bytes:
     """Return the beginning of a word as C's printf shows it: up to `size` bytes or the first NUL."""
     return word[:size].partition(b"\0")[0]
+
+
+# ------------------------------------------------- commands that raise (rule S9)
+
+READ_FAILED: Final = Refusal(b"ERR internal error: the command failed; the server's log has the traceback")
+
+
+def undone(index: int) -> Refusal:
+    """Return the reply to a command that has raised on every node."""
+    return Refusal(
+        b"ERR internal error: the command failed and was undone (log entry %d); the server's log has the "
+        b"traceback" % index
+    )
+
+
+def skipped(index: int) -> Refusal:
+    """Return the reply to a command whose whole entry is skipped."""
+    return Refusal(
+        b"ERR internal error: log entry %d can't be applied and was skipped; nothing was done" % index
+    )

@@ -88,6 +88,13 @@ def begin(collection: Collection) -> None:
     collection.measure()
 
 
+def outline(collection: Collection) -> list[Any]:
+    """Return what a stream keeps besides its trees; of the consumers, who may be many, only their number."""
+    groups = collection.extra[_GROUPS]
+    places = [[group[NAME], group[DELIVERED], group[READ], len(group[CONSUMERS])] for group in groups]
+    return [*collection.extra[:_GROUPS], places]
+
+
 class Stream:
     """One stream."""
 

@@ -52,6 +52,11 @@ _LARGE_LOOKS: Final = 8
 ROOT: Final = b""
 """Stands for the name of the root, which is no page."""
 
+_PUT: Final = -1
+_INSERT: Final = -2
+_REMOVE: Final = -3
+"""Changes of items among the effects of an entry (`kv.checksum`)."""
+
 
 class _Absent:
     """The type of `ABSENT`."""
@@ -225,6 +230,7 @@ class Tree:
 
     def put(self, key: bytes, value: Any) -> Any:
         """Set the value of a key; return the former one, or ABSENT. An equal number stays as it is."""
+        self._space.effects.append((_PUT, key, value))
         path, name, leaf = self._path_to(key)
         at = _left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
@@ -240,6 +246,7 @@ class Tree:
         at = _left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
+        self._space.effects.append((_PUT, key, None))
         self._insert(path, name, at, key, None)
         return True
 
@@ -250,6 +257,7 @@ class Tree:
         if at == len(leaf.keys) or leaf.keys[at] != key:
             return ABSENT
         value = leaf.values[at] if leaf.values else None
+        self._space.effects.append((_REMOVE, key, 1))
         self._cut_out(path, name, at, 1)
         return value
 
@@ -257,12 +265,14 @@ class Tree:
         """Insert an item of a list before the one at a position, or behind the last one."""
         self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
+        self._space.effects.append((_INSERT, position, value))
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
         """Set the value of the item at a position; return the former one."""
         self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
+        self._space.effects.append((_PUT, position, value))
         return self._replace(path, name, at, value)
 
     def take(self, position: int) -> Any:
@@ -271,12 +281,14 @@ class Tree:
         value = leaf.values[at]
         self._space.tree_looked += 1
         self._space.legacy_looked += 1 + len(path)  # a look at it, and another one to remove it
+        self._space.effects.append((_REMOVE, position, 1))
         self._cut_out(path, name, at, 1)
         return value
 
     def remove(self, position: int, count: int = 1) -> None:
         """Take items away, from a position on."""
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
+        self._space.effects.append((_REMOVE, position, count))
         while count > 0:
             path, name, leaf, at = self._path_at(position)
             some = min(count, leaf.count - at)

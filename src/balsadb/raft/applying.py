@@ -72,3 +72,15 @@ def applied(core: Core, index: Index) -> None:
     leader = core.state
     if isinstance(leader, Leader):
         leader.release(min(log.commit_index, log.durable_index, index))
+
+
+def rewind(core: Core, index: Index) -> None:
+    """Hand out the entries behind `index` once more: the state machine has gone back there (rule S9)."""
+    log = core.log
+    if not log.base_index <= index <= log.applied_index:
+        raise InvariantError(
+            f"the state went back to {index}, outside of {log.base_index}..{log.applied_index}"
+        )
+    log.applied_index = core.handed_index = index
+    core.apply_fetch, core.apply_fetched = None, ()
+    core.rewinds += 1

@@ -86,6 +86,10 @@ class Core:
         """Names read-index requests; never reused within a boot (rule R3)."""
         self.handed_index: Index = self.log.applied_index
         """Committed entries up to here were handed out to be applied."""
+        self.rewinds = 0
+        """How often the state machine has gone back to a checkpoint."""
+        self.wanted_index: Index = 0
+        """Not 0 while the state is to be replaced by another node's: by one as of this index or later."""
         self.apply_fetch: Fetch | None = None
         """Entries asked back from the WAL in order to be applied."""
         self.apply_fetched: tuple[Entry, ...] = ()
@@ -196,9 +200,12 @@ class Core:
         self.handed_index = index
         self.apply_fetch, self.apply_fetched = None, ()
         self.installing = self.stateless = False
+        self.wanted_index = 0
 
     def wants(self, index: Index) -> bool:
-        """Tell whether a state as of `index` is newer than what this node has."""
+        """Tell whether a state as of `index` is of more use than what this node has."""
+        if self.wanted_index:
+            return index >= max(self.wanted_index, self.log.applied_index)
         return index >= self.log.base_index if self.stateless else index > self.log.applied_index
 
     def adopt_configuration(self) -> None:

@@ -93,8 +93,9 @@ class Durability:
         state: HardState | None = None
         before = self._hard_state
         # The commit index goes along with other changes and never causes a write itself (rule P7).
-        if before.term != term or before.vote != vote or before.commit != log.commit_index:
-            state = self._hard_state = HardState(term, vote, log.commit_index)
+        commit = self._commit(log.last_index)
+        if before.term != term or before.vote != vote or before.commit != commit:
+            state = self._hard_state = HardState(term, vote, commit)
         self._number += 1
         self.inflight = self._number
         self._inflight_last = log.written_index = log.last_index
@@ -110,7 +111,9 @@ class Durability:
         if self._log.last_index == self._log.written_index:
             self._inflight_held, self._held = self._held, []
         # A commit index on disk says that everything up to it is there, too; the other entries come later.
-        commit = min(self._log.commit_index, self._log.written_index)
+        # Among them may be a verdict about one that is applied.
+        whole = self._log.last_index == self._log.written_index
+        commit = self._commit(self._log.written_index if whole else start.index)
         state = self._hard_state = HardState(term, vote, commit)
         self._start = None
         self._number += 1
@@ -118,6 +121,13 @@ class Durability:
         self._inflight_last = self._log.written_index
         self._inflight_state = state
         return WriteBatch(self._number, (), state, start)
+
+    def _commit(self, last: Index) -> Index:
+        """Return the commit index to be stored, at most `last`.
+
+        Only what was applied here counts: a start applies as much again without asking (rule S9).
+        """
+        return max(self._hard_state.commit, min(self._log.applied_index, last))
 
     def truncated(self) -> None:
         """Note that the log lost a suffix: the write in flight proves less than it did (rule W1)."""

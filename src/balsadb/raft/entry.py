@@ -36,11 +36,17 @@ ENTRY_OVERHEAD_BYTES: Final = _FRAME.size + _BODY.size
 """Bytes of an encoded entry besides its payload."""
 
 _KINDS: Final = {int(kind): kind for kind in EntryKind}
+_NOOP: Final = EntryKind.NOOP
 
 
 def payload_of(entry: Entry) -> bytes:
     """Return the opaque content of an entry, copied out of its encoded form."""
     return entry.encoded[ENTRY_OVERHEAD_BYTES:]
+
+
+def has_appliers(entry: Entry) -> bool:
+    """Tell whether an entry says who may apply entries (rule S9)."""
+    return entry.kind is _NOOP and len(entry.encoded) > ENTRY_OVERHEAD_BYTES
 
 
 def encode_entry(term: Term, index: Index, time_ms: Millis, kind: EntryKind, payload: bytes) -> Entry:

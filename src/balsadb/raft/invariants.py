@@ -29,6 +29,7 @@ class Observation:
         self.commit_index = log.commit_index
         self.applied_index = log.applied_index
         self.handed_index = core.handed_index
+        self.rewinds = core.rewinds
         self.last_index = log.last_index
         self.commit_term = log.term_at(log.commit_index)
         self.last_term = log.last_term
@@ -56,7 +57,7 @@ def check_step(before: Observation, node: Node) -> Observation:
         ("applied_index", before.applied_index, after.applied_index),
         ("handed_index", before.handed_index, after.handed_index),
     ):
-        if new < old:
+        if new < old and (name == "commit_index" or after.rewinds == before.rewinds):
             raise InvariantError(f"{name} went back from {old} to {new}")
     kept = node.log.term_at(before.commit_index)
     if kept != before.commit_term and node.log.base_index <= before.commit_index:

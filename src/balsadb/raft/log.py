@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import InvariantError
+from balsadb.raft.entry import has_appliers
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Entry, Index, Millis, Term
 
@@ -35,6 +36,7 @@ class Log:
         "_run_firsts",
         "_run_terms",
         "applied_index",
+        "appliers",
         "base_index",
         "cache_first",
         "commit_index",
@@ -70,6 +72,9 @@ class Log:
         """Everything up to here was handed to the disk."""
         self.commit_index: Index = max(recovered.hard_state.commit, self.base_index, applied)
         self.applied_index: Index = applied
+        self.appliers: list[Entry] = list(recovered.appliers)
+        """The entries that say who may apply entries. They count before those in front of them are applied
+        (rule S9)."""
         self._check_start()
 
     def _check_start(self) -> None:
@@ -137,6 +142,8 @@ class Log:
             self._run_terms.append(entry.term)
             self.last_term = entry.term
         self.entries.append(entry)
+        if has_appliers(entry):
+            self.appliers.append(entry)
         self.last_index = index
         self.last_time_ms = entry.time_ms
         self._cache_bytes += len(entry.encoded) + ENTRY_MEMORY_BYTES
@@ -154,6 +161,7 @@ class Log:
         keep = max(first - self.cache_first, 0)
         self._cache_bytes -= sum(len(entry.encoded) + ENTRY_MEMORY_BYTES for entry in self.entries[keep:])
         del self.entries[keep:]
+        self.appliers = [entry for entry in self.appliers if entry.index < first]
         self.cache_first = min(self.cache_first, first)
         while self._run_firsts[-1] >= first:
             self._run_firsts.pop()
@@ -176,6 +184,7 @@ class Log:
         del self._run_firsts[:run], self._run_terms[:run]
         self._run_firsts[0] = index
         self.base_index = index
+        self.appliers = [entry for entry in self.appliers if entry.index > index]
         if (gone := index + 1 - self.cache_first) > 0:
             self._cache_bytes -= sum(len(entry.encoded) + ENTRY_MEMORY_BYTES for entry in self.entries[:gone])
             del self.entries[:gone]
@@ -187,7 +196,7 @@ class Log:
         self.base_index = self.last_index = self.written_index = self.durable_index = index
         self.commit_index = self.applied_index = index
         self.last_term, self.last_time_ms = term, max(time_ms, self.last_time_ms)
-        self.entries = []
+        self.entries, self.appliers = [], []
         self.cache_first, self._cache_bytes = index + 1, 0
 
     def _evict(self) -> None:

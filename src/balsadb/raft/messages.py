@@ -16,6 +16,8 @@ from balsadb.raft.types import NUMBER_MAX, Member
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
 """A term, index, round, time or node id that came over the network."""
+CHECKSUM_BYTES_MAX = 16 * 1024
+"""Of the checksums in one `ApplyReport`."""
 
 
 class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -203,6 +205,37 @@ class ChangeResponse(_Base, frozen=True, tag=16):
     """Why not, as words for the operator."""
 
 
+class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
+    """How the sender's state machine is doing (rules S9, S10).
+
+    Raft has no use for it: it goes from replica to replica, and only to those that know feature level 4.
+    """
+
+    boot: Number
+    sequence: Number
+    """Counts the reports of a boot, so that a late one is told from the newest."""
+    commit: Number = 0
+    applied: Number = 0
+    """The last entry of its state."""
+    reached: Number = 0
+    """The last entry that this process has ever had in its state; after a rollback more than `applied`."""
+    returned: Number = 0
+    """It applies nothing more by an admission of this index or an older one."""
+    failed: Number = 0
+    """The entry that has raised here, and at which it waits; 0 for none."""
+    position: Number = 0
+    """Where in that entry."""
+    verdicts: Number = 0
+    """How many verdicts about that entry it went by."""
+    forced: bool = False
+    """True when the entry has not run at all, because an operator wants it skipped."""
+    diverged: bool = False
+    donor: Number = 0
+    """The node from which it wants a snapshot; 0 for none."""
+    checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
+    """After each of the newest entries up to `applied`: four bytes each, little endian."""
+
+
 Message: TypeAlias = (
     VoteRequest
     | VoteResponse
@@ -220,4 +253,5 @@ Message: TypeAlias = (
     | Removed
     | ChangeRequest
     | ChangeResponse
+    | ApplyReport
 )

@@ -18,6 +18,7 @@ from balsadb.raft.log import Log
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
+    ApplyReport,
     ChangeRequest,
     ChangeResponse,
     CommitAdvance,
@@ -280,10 +281,10 @@ class Node:
             core.outbox.append(Propose(core.id, state.leader, term, tuple(payloads)))
 
     def propose_entry(self, kind: EntryKind, payload: bytes) -> Index | None:
-        """As leader, append a CLOCK or MEMBERSHIP entry and return its index; None when refused.
+        """As leader, append an entry without commands and return its index; None when refused.
 
         A MEMBERSHIP entry is refused while another is uncommitted, and before the first own commit
-        (rule M2). Both kinds are exempt from the bound on uncommitted bytes (rule B1).
+        (rule M2). All are exempt from the bound on uncommitted bytes (rule B1).
         """
         core = self._core
         leader = core.state
@@ -291,7 +292,7 @@ class Node:
             return None
         if kind is EntryKind.MEMBERSHIP:
             return replication.propose_membership(core, leader, payload)
-        if kind is not EntryKind.CLOCK:
+        if kind is EntryKind.COMMANDS:
             raise InvariantError(f"entries of kind {kind.name} are not proposed this way")
         return replication.append_own(core, leader, kind, payload).index
 
@@ -375,6 +376,14 @@ class Node:
     def applied(self, index: Index) -> None:
         """Note that the state machine has applied everything up to `index`."""
         applying.applied(self._core, index)
+
+    def rewind(self, index: Index) -> None:
+        """Note that the state machine has gone back to a checkpoint; the entries behind it come again."""
+        applying.rewind(self._core, index)
+
+    def want_state(self, index: Index) -> None:
+        """Take another node's state as of `index` or later, even if it is no newer; with 0, no longer."""
+        self._core.wanted_index = index
 
     def compact(self, index: Index) -> None:
         """Forget the log up to `index`, which a durable checkpoint includes; nothing when it is gone
@@ -529,5 +538,6 @@ _HANDLERS: Final[Mapping[type[Message], Callable[[Core, Any], None]]] = {
     Removed: membership.handle_removed,
     ChangeRequest: membership.handle_request,
     ChangeResponse: membership.handle_response,
+    ApplyReport: _ignore,
 }
 """The function that handles each kind of message."""

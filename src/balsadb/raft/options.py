@@ -76,3 +76,5 @@ class Recovered(msgspec.Struct, frozen=True):
     """All MEMBERSHIP entries present in the log, ascending."""
     tail: tuple[Entry, ...] = ()
     """Newest entries for the memory cache; may be empty."""
+    appliers: tuple[Entry, ...] = ()
+    """All entries present in the log that say who may apply entries, ascending."""

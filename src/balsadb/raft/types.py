@@ -33,7 +33,9 @@ class EntryKind(IntEnum):
     """What an entry carries."""
 
     NOOP = 0
-    """Appended by a new leader; its commit lets the leader count itself up to date (thesis 6.4)."""
+    """Changes no data. A new leader appends one, whose commit lets it count itself up to date (thesis 6.4).
+    One with a payload says who may apply entries (rule S9); it has no kind of its own, so that an older
+    version can read the log as far as the batch at which it says that it is too old."""
     COMMANDS = 1
     """One batch of client commands with its origin."""
     CLOCK = 2
@@ -62,7 +64,8 @@ class HardState(msgspec.Struct, frozen=True, gc=False):
     vote: NodeId = NO_NODE
     """The candidate that has this node's vote in `term`; `NO_NODE` when it has not voted."""
     commit: Index = 0
-    """A lower bound of the commit index. Written along with other changes, never on its own (rule P7)."""
+    """A lower bound of the commit index, and of what the node has applied. Written along with other changes,
+    never on its own (rule P7)."""
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):

@@ -101,7 +101,7 @@ class Checkpoints:
 
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
-        self._machine.store.written(checkpoint)
+        self._machine.written(checkpoint)
         self.durable_index = checkpoint.index
         bound = 2 * LOG_KEPT_MAX * self._options.release_bytes
         kept = [

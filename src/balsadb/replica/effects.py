@@ -9,6 +9,7 @@ from balsadb.kv.observed import Publication
 from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Index, NodeId
+from balsadb.replica.incidents import Incident
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
@@ -22,11 +23,13 @@ class Effects:
         "checkpoints",
         "fetches",
         "finished",
+        "incidents",
         "logged",
         "messages",
         "missed",
         "prefetch",
         "published",
+        "rolled_back",
         "snapshots",
         "soon",
         "touched",
@@ -54,6 +57,10 @@ class Effects:
         """Deliver these to their subscribers, before the answers."""
         self.logged: Sequence[tuple[int, bytes]] = ()
         """Write these lines of scripts, each with its level, into the event log."""
+        self.incidents: list[Incident] = []
+        """Write these into the event log."""
+        self.rolled_back = False
+        """True when all records have left memory, because the state went back to its newest checkpoint."""
         self.touched: list[Touched] = []
         """Tell clients that track keys about these, once they have what they asked for."""
         self.prefetch: Prefetch | None = None

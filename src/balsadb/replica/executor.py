@@ -1,6 +1,9 @@
 """Runs on the state machine what has its turn: committed entries, reads, and the checkpoints between them.
 
 A read runs between two entries, and both wait until the keys that they need are in memory (rule R5).
+
+After an entry has raised, the state goes back to the newest checkpoint, and the entries behind that are
+applied once more, unseen by clients (rule S9).
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.checkpoint import Base
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.event_classes import FOLLOWED, show_classes
+from balsadb.kv.faults import ALL_COMMANDS, EntryFailed, Fault
 from balsadb.kv.features import TYPES
 from balsadb.kv.limits import READS_BYTES_MAX
 from balsadb.kv.machine import StateMachine
@@ -26,8 +30,12 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.blocking import BlockedCommands
 from balsadb.replica.checkpoints import Checkpoints
+from balsadb.replica.checksums import Checksums
 from balsadb.replica.effects import Effects
+from balsadb.replica.entries import apply_entry
+from balsadb.replica.gate import ApplyGate
 from balsadb.replica.identity import OLD_META, later_start
+from balsadb.replica.incidents import Incident, Repaired, Skipped, Suspect
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.membership import Membership
@@ -41,6 +49,10 @@ from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
 
 _COMMANDS: Final = EntryKind.COMMANDS
+SUSPECTS_MAX: Final = 256
+"""Entries behind the stored commit index that a start may announce before it runs them."""
+REPLAYED_MAX: Final = 64
+"""After a rollback over more entries a checkpoint is made: the next one may come at once."""
 _STEP_BYTES: Final = 16
 """A step of a script takes as long as to write so much."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # an imported name is looked up each time, compiled or not
@@ -62,6 +74,8 @@ class Executor:
         membership: Membership,
         levels: FeatureLevels,
         own_entries: OwnEntries,
+        gate: ApplyGate,
+        checksums: Checksums,
     ) -> None:
         self._node = node
         self._machine = machine
@@ -73,7 +87,21 @@ class Executor:
         self._membership = membership
         self._levels = levels
         self._own_entries = own_entries
+        self._gate = gate
+        self._checksums = checksums
+        self._skip_entry = options.skip_entry
         self._observed = machine.observed
+        self.incidents: list[Incident] = []
+        """Since the last turn ended."""
+        self.broken = False
+        """True from an entry's exception until the rollback: the state has a part of that entry."""
+        self.running: Index = 0
+        """The entry that is being applied; 0 for none."""
+        self.survived: Index = node.commit_index
+        """Some process is known to have applied the entries up to here."""
+        self._suspects_end = min(node.last_index, node.commit_index + SUSPECTS_MAX)
+        """The entries from there to here were in the log at the start: one may have ended a process."""
+        self._announced: Index = 0
         self.handed: deque[Entry] = deque()
         """Committed entries that are not applied yet, because a checkpoint has to come first."""
         self.due: deque[Request] = deque()
@@ -98,36 +126,133 @@ class Executor:
 
     # ---------------------------------------------------------------- entries
 
+    @property
+    def is_sound(self) -> bool:
+        """Tell whether clients may be answered from the state."""
+        return not (self.broken or self._gate.replaying or self._gate.diverged)
+
     def apply(self, effects: Effects, now_ms: int) -> None:
-        """Apply what was handed out, as far as checkpoints and keys that must be read first allow."""
-        handed, machine = self.handed, self._machine
+        """Apply what was handed out, as far as the gate, checkpoints and prefetching allow."""
+        handed, machine, gate = self.handed, self._machine, self._gate
         store = machine.store
+        if self.broken or self.incidents:  # these are logged before anything else runs
+            effects.again |= not self.broken
+            return
+        gate.follow()
         while handed and not self.installing and (not self._checkpoints.due or self.freeze(effects)):
             if self.spent_bytes >= self._apply_bytes_max:
                 # A few bytes of log can write megabytes (rule S5): others get their turn.
                 effects.again = True
                 break
             entry = handed[0]
-            if not store.complete and not self.prefetcher.serve_entries(handed):
+            if not self._may_run(entry, effects):
+                break
+            if not store.complete and not self.prefetcher.serve_entries(handed, self._is_risky):
+                break
+            published = len(self._observed.messages)
+            self.running = entry.index
+            try:
+                self._apply_entry(entry, effects, now_ms)
+            except EntryFailed as failure:
+                self._fail(failure.fault, published, effects)
                 break
             handed.popleft()
-            if entry.kind is _COMMANDS:
-                is_own = self._apply_commands(entry, now_ms)
-                self.spent_bytes += machine.spent
-                self._note_scripts(effects, is_own)
-            elif entry.kind is EntryKind.MEMBERSHIP:
-                self._apply_membership(entry)
-            else:
-                machine.apply_empty(entry.index, entry.term, entry.time_ms)
-            self._tell_changes()  # keys may have expired, whatever the entry is
-            if entry.index <= self._loaded_index:
-                self._observed.messages.clear()  # published before this start, and so before any client came
-            self._proposals.bury(entry.term)
+        self.running = 0
+        self._checksums.own.trim()
         if store.catching_up:
             self.loading = machine.applied_index < self._loaded_index
             if not self.loading:
                 store.catch_up(False)
         self._node.applied(machine.applied_index)
+
+    def _may_run(self, entry: Entry, effects: Effects) -> bool:
+        index, gate = entry.index, self._gate
+        if index == self._skip_entry and gate.fault is None and ALL_COMMANDS not in gate.skips.get(index, ()):
+            gate.fail(Fault(index, ALL_COMMANDS, "", None))
+        if index > gate.limit:
+            return False
+        suspect = index if self._is_suspect(index) and entry.kind is _COMMANDS else 0
+        if suspect != self._announced:
+            # If the system kills this process for its memory, the last line of its log names the entry.
+            self._announced, effects.again = suspect, True
+            self.incidents.append(Suspect(suspect))
+            return False
+        return True
+
+    def _is_suspect(self, index: Index) -> bool:
+        return index <= self._suspects_end and index > self.survived and index > self._gate.reached
+
+    def _is_risky(self, index: Index) -> bool:
+        return index == self._skip_entry or index in self._gate.announced or self._is_suspect(index)
+
+    def _apply_entry(self, entry: Entry, effects: Effects, now_ms: int) -> None:
+        machine, observed, gate, index = self._machine, self._observed, self._gate, entry.index
+        skips = gate.skips.get(index, ()) if gate.skips else ()
+        if gate.replaying:
+            self._apply_again(entry, skips)
+        else:
+            if entry.kind is _COMMANDS:
+                is_own = self._apply_commands(entry, skips, now_ms)
+                self.spent_bytes += machine.spent
+                self._note_scripts(effects, is_own)
+            else:
+                apply_entry(machine, entry, skips)
+                if entry.kind is EntryKind.MEMBERSHIP:
+                    self._membership.take(decode_configuration(payload_of(entry)))
+            self._tell_changes()  # keys may have expired, whatever the entry is
+            if index <= self._loaded_index:
+                observed.messages.clear()  # published before this start, and so before any client came
+            if skips:
+                self.incidents.append(Skipped(index, skips))
+            self._proposals.bury(entry.term)
+        self._checksums.own.values.append(machine.checksum)
+
+    def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
+        """Apply an entry of which clients have heard before the rollback."""
+        machine, observed = self._machine, self._observed
+        published, stopwatch, observed.stopwatch = len(observed.messages), observed.stopwatch, None
+        try:
+            apply_entry(machine, entry, skips)
+        finally:
+            observed.stopwatch = stopwatch
+        if observed.following and (observed.changes or observed.uprooted):
+            machine.keep_changes()
+        self.spent_bytes += machine.spent if entry.kind is _COMMANDS else 0
+        self._forget_observed(published)
+        if not self._gate.replaying and entry.index - self._checkpoints.durable_index > REPLAYED_MAX:
+            self._checkpoints.wanted = True
+
+    def _forget_observed(self, published: int) -> None:
+        """Tell no client of the newest entry; `published` messages are those of entries before it."""
+        observed = self._observed
+        observed.changes, observed.uprooted, observed.reads = {}, False, []
+        del observed.messages[published:]
+        self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
+        self._machine.take_lines()
+
+    def _fail(self, fault: Fault, published: int, effects: Effects) -> None:
+        self._forget_observed(published)
+        self._observed.reading = self.broken = effects.again = True
+        self._gate.fail(fault)
+        self.incidents.append(fault)
+
+    def roll_back(self, effects: Effects) -> None:
+        """Undo the entry that has raised, as soon as the checkpoints from before it are written."""
+        machine = self._machine
+        if machine.store.checkpoints or self.installing:
+            return
+        machine.roll_back()
+        self._node.rewind(machine.applied_index)
+        self._begin_anew()
+        self._gate.renew()
+        effects.rolled_back = True
+
+    def _begin_anew(self) -> None:
+        """Go on from the state that the machine has just loaded."""
+        self.broken = False
+        self.handed.clear()
+        self.prefetcher.begin_anew()
+        self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
     def _note_scripts(self, effects: Effects, is_own: bool) -> None:
         """Count the steps of the scripts that have just run. Only the node of their client logs for them."""
@@ -138,15 +263,19 @@ class Executor:
             if lines and is_own:
                 effects.logged = [*effects.logged, *lines]
 
-    def _apply_commands(self, entry: Entry, now_ms: int) -> bool:
+    def _apply_commands(self, entry: Entry, skips: tuple[int, ...], now_ms: int) -> bool:
         """Apply an entry, and answer its clients; tell whether these are clients of this node."""
         payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
         if own is None and stopwatch is not None and not stopwatch.of_all_nodes:
             self._observed.stopwatch = None
-        outcome = self._machine.apply_commands(index, entry.term, entry.time_ms, payload, slots, batch)
-        self._observed.stopwatch = stopwatch
+        try:
+            outcome = self._machine.apply_commands(
+                index, entry.term, entry.time_ms, payload, slots, batch, skips
+            )
+        finally:
+            self._observed.stopwatch = stopwatch
         self._levels.follow_log()
         self._tell_changes(own)
         if self._observed.reads:
@@ -166,19 +295,6 @@ class Executor:
             else:
                 self._requests.finish(request, replies)
         return True
-
-    def _apply_membership(self, entry: Entry) -> None:
-        payload = payload_of(entry)
-        configuration = decode_configuration(payload)
-        self._machine.apply_membership(
-            entry.index,
-            entry.term,
-            entry.time_ms,
-            configuration.everyone(),
-            configuration.removed,
-            payload,
-        )
-        self._membership.take(configuration)
 
     def _tell_changes(self, payload: Payload | None = None) -> None:
         """Tell clients that wait for keys or track them what the newest entry has changed."""
@@ -203,6 +319,8 @@ class Executor:
     def answer_reads(self, effects: Effects, now_ms: int) -> None:
         """Answer the reads that are due, in their order, as far as their keys are in memory (rule P6)."""
         due, store = self.due, self._machine.store
+        if not self.is_sound:
+            return
         if (stopwatch := self._observed.stopwatch) is not None:
             stopwatch.begin()
         while due:
@@ -220,6 +338,14 @@ class Executor:
                 if due and (request.costly or self.spent_bytes >= self._apply_bytes_max):
                     effects.again = True  # others get their turn between two of these
                     return
+
+    def overdue_reads(self, now_ms: int) -> list[Request]:
+        """Take off the reads that have waited for a sound state until their deadline; all with `FOR_EVER`."""
+        waiting = [request for request in self.due if request.replies is None]
+        self.due.clear()
+        self.due.extend([request for request in waiting if request.deadline_ms > now_ms])
+        self.prefetcher.forget_reads()
+        return [request for request in waiting if request.deadline_ms <= now_ms]
 
     def _run(self, request: Request, now_ms: int) -> None:
         machine = self._machine
@@ -264,7 +390,7 @@ class Executor:
 
     def freeze(self, effects: Effects) -> bool:
         """Make a checkpoint of what is applied; False when it can't be made now."""
-        checkpoint = None if self.installing else self._checkpoints.freeze()
+        checkpoint = None if self.installing or self.broken else self._checkpoints.freeze()
         if checkpoint is not None:
             effects.checkpoints.append(checkpoint)
         return checkpoint is not None
@@ -298,9 +424,11 @@ class Executor:
             configuration = decode_configuration(state.configuration)
         if not node.restore(state.index, state.term, state.log_time_ms, configuration):
             return False
-        self.handed.clear()
-        self.prefetcher.begin_anew()
         self._machine.restore(base, state, sessions)
+        self._begin_anew()
+        if self._gate.diverged or self._gate.fault is not None:
+            self.incidents.append(Repaired(state.index))
+        self._gate.installed()
         self.loading = state.index < self._loaded_index
         self._levels.follow_log()
         self.blocked.wake_all()

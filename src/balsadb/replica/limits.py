@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from msgspec import structs
 
-from balsadb.raft.types import NodeId
+from balsadb.raft.types import Index, NodeId
 
 WRITE_BYTES: Final = 512
 """What a write takes in the log besides its entries, about: it has a header and fills whole sectors. Small
@@ -77,6 +77,10 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """A node without reads for this long asks for a read index, to know how old its state may be."""
     probe_ms: int = 250
     """The same on a node that has answered READONLY reads meanwhile."""
+    skip_entry: Index = 0
+    """An entry that is not to be run, because an operator wants it skipped (rule S9); 0 for none."""
+    trust_node: NodeId = 0
+    """The node whose state counts when states differ and no majority agrees (rule S10); 0 for none."""
 
 
 def staggered(options: ReplicaOptions, node: NodeId) -> ReplicaOptions:

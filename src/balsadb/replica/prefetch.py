@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from balsadb.kv.checkpoint import Base
@@ -21,7 +21,7 @@ from balsadb.kv.machine import StateMachine
 from balsadb.kv.prefetch import Need, Needs
 from balsadb.kv.records import Record
 from balsadb.raft.entry import payload_of
-from balsadb.raft.types import Entry, EntryKind
+from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request
@@ -89,7 +89,7 @@ class Prefetcher:
 
     def begin_anew(self) -> None:
         """Forget what is being read: another state has taken the place of the old one."""
-        self.under_way, self._reads = None, 0
+        self.under_way, self._reads, self._index = None, 0, 0
 
     def read_answered(self) -> None:
         """Note that the first of the reads that are due has left."""
@@ -118,8 +118,11 @@ class Prefetcher:
             if record is not None and not is_header(record):
                 self._bytes += len(record[0])
 
-    def serve_entries(self, entries: deque[Entry]) -> bool:
-        """Have the keys read that the next entries need; tell whether the first may be applied."""
+    def serve_entries(self, entries: deque[Entry], is_risky: Callable[[Index], bool]) -> bool:
+        """Have the keys read that the next entries need; tell whether the first may be applied.
+
+        To find its keys a command may be tried out, so entries that may hang are passed over.
+        """
         first = entries[0]
         index = first.index
         if self.under_way is not None and not self._for_reads:
@@ -142,7 +145,7 @@ class Prefetcher:
         time_ms = 0
         for entry in entries:
             count, time_ms = count + 1, entry.time_ms
-            if entry.kind is EntryKind.COMMANDS:
+            if entry.kind is EntryKind.COMMANDS and not is_risky(entry.index):
                 payload = payload_of(entry)
                 own = self._proposals.find(payload)
                 if own is None:

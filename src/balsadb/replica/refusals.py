@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.reply import Refusal
-from balsadb.raft.types import NodeId
+from balsadb.raft.types import Index, NodeId
 
 LOADING: Final = Refusal(b"LOADING BalsaDB is replaying its log")
 NO_LEADER: Final = Refusal(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
@@ -21,6 +21,18 @@ NOT_YET: Final = Refusal(b"CLUSTERDOWN this node is not a member of the cluster 
 UNKNOWN: Final = Refusal(
     b"UNKNOWN the deadline passed with the outcome open; the command may have been applied"
 )
+DIVERGED: Final = Refusal(
+    b"LOADING this node's data has diverged from the majority's and is being replaced; use another node"
+)
+REPAIRING: Final = Refusal(b"LOADING this node takes a snapshot from another one; use another node")
+
+
+def unresolved(index: Index) -> Refusal:
+    """Say that an entry has failed and that the nodes can't tell by themselves whether it may be skipped."""
+    return Refusal(
+        b"CLUSTERDOWN log entry %d has failed on this node, and no node can go on; run balsadb doctor; "
+        b"nothing was done" % index
+    )
 
 
 def too_new(holder: NodeId | None) -> Refusal:

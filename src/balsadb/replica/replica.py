@@ -14,7 +14,7 @@ from balsadb.kv.records import Record
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
 from balsadb.kv.sessions import Sessions
-from balsadb.raft.messages import Message, Propose
+from balsadb.raft.messages import ApplyReport, Message, Propose
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.replication import check_proposal
@@ -23,10 +23,12 @@ from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.changes import Changes
 from balsadb.replica.checkpoints import Checkpoints
+from balsadb.replica.checksums import Checksums
 from balsadb.replica.disk import DiskPace
 from balsadb.replica.durability import Durability
 from balsadb.replica.effects import Effects
 from balsadb.replica.executor import Executor
+from balsadb.replica.gate import ApplyGate
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.long_writes import LongWrites
@@ -45,8 +47,10 @@ from balsadb.replica.refusals import (
     TOO_OLD,
     UNKNOWN,
 )
+from balsadb.replica.repair import Repair
+from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request, RequestKind
-from balsadb.replica.waiters import Waiters
+from balsadb.replica.waiters import FOR_EVER, Waiters
 
 # Found once here: to look into an enumeration takes longer than the rest of a request's way.
 _READ: Final = RequestKind.READ
@@ -114,6 +118,10 @@ class Replica:
             self._levels,
             fresh_cluster_id,
         )
+        self.gate = ApplyGate(node, machine, boot)
+        checksums = Checksums(machine.applied_index, machine.checksum)
+        reports = Reports(node, machine, boot, self.gate, checksums, self._levels.by_node)
+        self.repair = Repair(node, machine, options, self.gate, checksums, self._checkpoints, reports)
         self._executor = Executor(
             node,
             machine,
@@ -126,6 +134,8 @@ class Replica:
             self.membership,
             self._levels,
             self._own_entries,
+            self.gate,
+            checksums,
         )
         self._observed = machine.observed
         self._observed.awaited = self._waiters.by_name
@@ -168,6 +178,16 @@ class Replica:
         return self._executor.loading
 
     @property
+    def is_broken(self) -> bool:
+        """Tell whether the state holds a part of an entry that has raised, and is about to be rolled back."""
+        return self._executor.broken
+
+    @property
+    def running(self) -> Index:
+        """The entry that is being applied, for one who looks on from another thread; 0 for none."""
+        return self._executor.running
+
+    @property
     def idle(self) -> bool:
         """Tell whether no request waits for an answer."""
         idle = self._proposals.idle and self._reads.idle and self._changes.idle
@@ -182,6 +202,7 @@ class Replica:
             or self._proposals.batching.nodes.waiting
             or executor.handed
             or executor.due
+            or self.repair.has_work
             or self.requests.ripe
             or self._checkpoints.urgent
             or self._proposals.waiting
@@ -246,6 +267,8 @@ class Replica:
         order.flying += 1
         if self.membership.outside is not None:
             requests.refuse(request, self.membership.outside)
+        elif self.repair.refusal is not None:
+            requests.refuse(request, self.repair.refusal)
         elif self._executor.loading:
             requests.refuse(request, LOADING)
         elif request.deadline_ms <= self.now_ms:
@@ -331,6 +354,8 @@ class Replica:
         if type(message) is Propose and self.node.role is Role.LEADER and message.term == self.node.term:
             check_proposal(message)  # its sender is here only now
             self._proposals.batching.nodes.hold(message, self.wall_ms, self.now_ms)
+        elif type(message) is ApplyReport:
+            self.repair.due |= self.repair.reports.take(message)
         else:
             self.node.step(message, self.wall_ms, self.now_ms)
 
@@ -398,18 +423,22 @@ class Replica:
         """
         self._proposals.batching.nodes.place(peer, distance_us)
         self.node.peer_up(peer)
+        self.repair.reports.wanted = self.repair.due = True
         if peer == self.node.leader:
             self._proposals.resend(self.now_ms)
 
     def peer_lost(self, peer: NodeId) -> None:
         """Note that the last connection from `peer` closed (rule M3)."""
         self.node.peer_lost(peer)
+        self.repair.reports.lost(peer)
+        self.repair.due = True
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
         """Let one tick pass: elections and heartbeats, overdue requests, bindings of members."""
         self.now_ms, self.wall_ms = now_ms, wall_ms
         node, requests = self.node, self.requests
-        if node.core.ahead_ms != self.machine.ahead_ms:
+        is_sound = self._executor.is_sound
+        if is_sound and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
             self._checkpoints.wanted = True  # a start elects a leader before it has applied its log
         if self._listened or self._observed.tracking or len(self._waiters):
@@ -431,7 +460,13 @@ class Replica:
         for request, refusal in self._levels.overdue(now_ms):
             requests.refuse(request, refusal)
         self._executor.blocked.end_waits(now_ms, now_ms + self._timeout_ms)
-        self._own_entries.tick()
+        self.repair.tick()
+        if is_sound:
+            self._own_entries.tick()
+        else:
+            told = self.repair.refusal
+            for request in self._executor.overdue_reads(now_ms if told is None else FOR_EVER):
+                requests.refuse(request, told or NOT_CONFIRMED)
         if self._disk.slow(now_ms) and node.role is Role.LEADER:
             self._leave_slow_disk()
 
@@ -496,6 +531,7 @@ class Replica:
         effects = Effects(requests.finished)
         acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
         for _ in range(READY_ROUNDS_MAX):
+            self._recover(effects)
             self._pass_requests(disk_idle)
             before = machine.applied_index
             if executor.handed:
@@ -511,7 +547,7 @@ class Replica:
             if not node.has_ready(disk_idle, take_committed):
                 # Commands that waited for a payload to run may have no later occasion to leave.
                 may_leave = self._proposals.waiting and machine.applied_index > before
-                if not (requests.ripe or may_leave):
+                if not (requests.ripe or may_leave or self.repair.has_work):
                     break
                 continue
             ready = node.ready(disk_idle, take_committed)
@@ -543,6 +579,16 @@ class Replica:
         """Tell whether this is a follower none of whose clients waits for an entry to be applied."""
         return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
 
+    def _recover(self, effects: Effects) -> None:
+        """See to entries that have failed and states that differ, here or on other nodes (rules S9, S10)."""
+        executor, repair = self._executor, self.repair
+        if executor.broken:
+            executor.roll_back(effects)
+        self.gate.follow()
+        if repair.has_work:
+            repair.review(effects, self.now_ms)
+            executor.survived = max(executor.survived, repair.applied_elsewhere)
+
     def _pass_requests(self, disk_idle: bool) -> None:
         """Give Raft what clients want, and answer those whose wait is over."""
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
@@ -569,7 +615,9 @@ class Replica:
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
-            if self._checkpoints.durable_index >= least:
+            if self.gate.diverged:
+                self.node.snapshot_ended(follower, 0)  # the next leader will send one
+            elif self._checkpoints.durable_index >= least:
                 effects.snapshots.append((follower, least))
             else:
                 self._checkpoints.wanted = True  # it will ask again
@@ -589,6 +637,9 @@ class Replica:
         effects.touched, executor.touched = executor.touched, []
         effects.prefetch, prefetcher.wanted = prefetcher.wanted, None
         effects.missed, executor.missed = executor.missed, False
+        if executor.incidents or self._observed.failed_reads:
+            effects.incidents += [*executor.incidents, *self._observed.failed_reads]
+            executor.incidents, self._observed.failed_reads = [], []
         if self._observed.messages:
             effects.published, self._observed.messages = self._observed.messages, []
         waits = self._proposals.wait, self._reads.wait

@@ -20,6 +20,7 @@ import msgspec
 
 from balsadb.address import format_address, parse_address
 from balsadb.errors import UsageError
+from balsadb.raft.types import NUMBER_MAX
 from balsadb.server.observability.event_log import FORMATS, TEXT
 from balsadb.text_file import read_text
 
@@ -126,6 +127,12 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Names of the one master that clients of Redis Sentinel find here."""
     log_format: str = TEXT
     """How the lines of the event log are written: `text` (key=value) or `json`."""
+    watchdog_ms: int = 30_000
+    """A node whose event loop makes no progress for this long ends; 0: never."""
+    skip_entry: int = 0
+    """A log entry that stops every node, and that the operator wants skipped; 0: none."""
+    trust_node: int = 0
+    """The node whose data replaces this one's if they differ and no majority agrees; 0: none."""
 
     @property
     def record_cache_bytes(self) -> int:
@@ -210,6 +217,9 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         ("max_clients_per_address", 0, CLIENTS_MAX),
         ("client_idle_ms", 0, IDLE_MS_MAX),
         ("backup_keep", 1, BACKUPS_MAX),
+        ("watchdog_ms", 0, IDLE_MS_MAX),
+        ("skip_entry", 0, NUMBER_MAX),
+        ("trust_node", 0, NUMBER_MAX),
     ):
         if name in given:
             others[name] = _number(given[name], name, low, high)

@@ -62,6 +62,10 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """States a minute that are gone from a stopped server, whose log is whole. Only of a minority."""
     clock_jumps: float = 0.0
     """Jumps of a node's wall clock a minute, up to an hour in either direction."""
+    raises: float = 0.0
+    """Probability that a command of `prober.py` raises: on all servers, on some, or now and then."""
+    drifts: float = 0.0
+    """Probability that one has another result on one server."""
     election_ticks: int = 50
     """Raft's election timeout; a short one makes elections in numbers."""
     padding_bytes: int = 0
@@ -105,6 +109,8 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     feeds = aside.random() < 0.2
     bulk = aside.random() < 0.08
     any_command = aside.random() < 0.3
+    raises = aside.choice((0.01, 0.1)) if aside.random() < 0.25 else 0.0
+    drifts = aside.choice((0.005, 0.03)) if aside.random() < 0.15 else 0.0
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -142,4 +148,6 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         feeds=feeds,
         bulk=bulk,
         any_command=any_command,
+        raises=raises,
+        drifts=drifts,
     )

@@ -29,12 +29,14 @@ from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Entry, HardState, Index, NodeId
 from balsadb.replica import Replica, ReplicaOptions
+from balsadb.replica.incidents import Incident
 from balsadb.replica.limits import staggered
 from balsadb.replica.request import Request
 from balsadb.server.peers.snapshots import Line, SnapshotReceiver, SnapshotSender
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
+from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.clerks import ClientPort
@@ -105,6 +107,8 @@ class Cluster(Protocol):
 
     def missed(self, server: Server) -> None: ...
 
+    def logged(self, server: Server, incidents: Sequence[Incident]) -> None: ...
+
     def ended(self, server: Server, *, was_up: bool) -> None: ...
 
 
@@ -131,6 +135,9 @@ class Server:
         """Why this server must not start again: what its disk holds can't be trusted any more."""
         self.damaged = False
         """Whether a bit has flipped on its disk. Only then it may refuse to start."""
+        self.bugs = Bugs(node_id, rng)
+        self.flags: dict[str, int] = {}
+        """Options that an operator gives its next start."""
         self._world = world
         self._rng = rng
         self.disk = Disk(random.Random(rng.getrandbits(64)))
@@ -248,12 +255,13 @@ class Server:
             self._applied,
             world.order,
             world.reference,
+            self.bugs,
         )
         self.replica = Replica(
             node,
             machine,
             boot,
-            self._draw_options(),
+            structs.replace(self._draw_options(), **self.flags),
             store_id=b"store-%d" % self.id,
             fresh_cluster_id=b"cluster of the simulator",
             log_bytes=self._unreleased_bytes(),
@@ -292,6 +300,8 @@ class Server:
         driver.on_finished = self._answer
         driver.on_published = partial(self._world.published, self)
         driver.on_missed = partial(self._world.missed, self)
+        driver.on_incidents = partial(self._world.logged, self)
+        driver.on_rolled_back = checkpoints.begin_anew
         driver.on_turn_end = self._look
         driver.start()
 

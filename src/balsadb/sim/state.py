@@ -77,6 +77,8 @@ class SimulatedState:
         """Index of the state when it was received; 0 when it grew here."""
         self.unsynced: set[str] = set()
         """Received states whose files may not be on the disk."""
+        self.aside: MemoryBase | None = None
+        """The newest state that was replaced because it had diverged."""
         self._damaged = False
         self._current = FIRST
         self._written = written
@@ -120,6 +122,12 @@ class SimulatedState:
         self._current, self.installed = name, installed
         assert self.bookkeeping is not None
         self._replaced(self.bookkeeping)
+
+    def set_aside(self, store: SimulatedStore, index: Index) -> str:
+        """Keep a state that has diverged."""
+        self.disk.step("create", "diverged", grows=True)
+        self.aside = store.base.copy()
+        return f"diverged/{index}"
 
     def clean(self) -> None:
         """Remove the states that don't count any more, or never did."""

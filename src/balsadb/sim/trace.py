@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
+    ApplyReport,
     CommitAdvance,
     Heartbeat,
     Message,
@@ -71,7 +72,16 @@ def message_event(now_us: int, message: Message) -> Event:
 
 
 _ROUTINE = frozenset(
-    {Heartbeat, RoundAck, ReadIndexRequest, ReadIndexResponse, CommitAdvance, Propose, ProposeRejected}
+    {
+        ApplyReport,
+        Heartbeat,
+        RoundAck,
+        ReadIndexRequest,
+        ReadIndexResponse,
+        CommitAdvance,
+        Propose,
+        ProposeRejected,
+    }
 )
 
 _About = tuple[str, Index, Index]

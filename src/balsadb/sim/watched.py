@@ -7,11 +7,15 @@ from collections.abc import Callable, Sequence
 from balsadb.kv.batch_content import Batch
 from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.kv.checkpoint import Base
+from balsadb.kv.faults import ALL_COMMANDS
+from balsadb.kv.features import ROBUST
 from balsadb.kv.machine import Outcome, StateMachine
 from balsadb.kv.observed import Publication
 from balsadb.kv.records import Record
 from balsadb.kv.sessions import Sessions
 from balsadb.raft.types import NodeId
+from balsadb.sim.bugs import DRIFTS, Bugs, PlantedError
+from balsadb.sim.checkers.verdicts import EqualVerdicts
 from balsadb.sim.checkers.witness import AppliedOrder
 
 
@@ -22,6 +26,15 @@ class Reference(StateMachine):
         super().__init__(members)
         self.on_applied: Callable[[Outcome | None], None] | None = None
         """Is told of each entry, with what became of its commands."""
+        self.verdicts = EqualVerdicts()
+        self.drifted = False
+        """True once a planted bug has given a server another state."""
+        self.checksums = [0]
+        """After each entry."""
+
+    def _end(self, ran: bool) -> None:
+        super()._end(ran)
+        self.checksums.append(self.checksum)
 
     def apply_commands(
         self,
@@ -31,16 +44,19 @@ class Reference(StateMachine):
         payload: bytes,
         reads: Sequence[tuple[int, list[bytes]]] = (),
         batch: Batch | None = None,
+        skips: tuple[int, ...] = (),
     ) -> Outcome:
         """Apply and report."""
-        outcome = super().apply_commands(index, term, time_ms, payload, reads, batch)
+        outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
         if self.on_applied is not None:
             self.on_applied(outcome)
         return outcome
 
-    def apply_empty(self, index: int, term: int, time_ms: int) -> None:
+    def apply_empty(
+        self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
+    ) -> None:
         """Apply and report."""
-        super().apply_empty(index, term, time_ms)
+        super().apply_empty(index, term, time_ms, appliers, skips)
         if self.on_applied is not None:
             self.on_applied(None)
 
@@ -52,9 +68,10 @@ class Reference(StateMachine):
         members: tuple[int, ...],
         removed: tuple[int, ...],
         payload: bytes,
+        skips: tuple[int, ...] = (),
     ) -> None:
         """Apply and report."""
-        super().apply_membership(index, term, time_ms, members, removed, payload)
+        super().apply_membership(index, term, time_ms, members, removed, payload, skips)
         if self.on_applied is not None:
             self.on_applied(None)
 
@@ -87,18 +104,49 @@ class WatchedMachine(StateMachine):
         cache_bytes_max: int,
         watch: Callable[[int, int, bytes], None],
         order: AppliedOrder,
-        reference: StateMachine,
+        reference: Reference,
+        bugs: Bugs,
     ) -> None:
-        """`reference` applies every entry when the first server does."""
+        """`reference` applies every entry when the first server has."""
         super().__init__(members, base, bookkeeping, cache_bytes_max)
         self._watch = watch
         self._order = order
         self._reference = reference
+        self._bugs = bugs
 
     def restore(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> None:
         """Go on from a state."""
         super().restore(base, bookkeeping, sessions)
         self.restored_index = bookkeeping.index
+
+    def roll_back(self) -> None:
+        """Go back to the newest checkpoint."""
+        super().roll_back()
+        self.restored_index = self.applied_index
+
+    def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
+        """Run the commands. One that raises does so when all have made their changes, the worst moment."""
+        outcome, space = super()._run(payload, reads, batch), self._space
+        if batch is None or not outcome.ran:
+            return outcome
+        position = self._bugs.raising(batch, space.skips)
+        if position is not None and ALL_COMMANDS not in space.skips:
+            space.position = position
+            raise PlantedError
+        if self.level >= ROBUST and self._bugs.drifts(batch):
+            self._reference.drifted = True
+            space.write(DRIFTS, b"another value")
+        return outcome
+
+    def _end(self, ran: bool) -> None:
+        super()._end(ran)
+        self._reference.verdicts.completed(self.applied_index, self._space.skips)
+
+    @property
+    def has_drifted(self) -> bool:
+        """Tell whether a planted bug has changed its state, here or on the server that has sent it."""
+        reference = self._reference
+        return reference.drifted and self.checksum != reference.checksums[self.applied_index]
 
     def limit_history(self, bytes_max: int) -> None:
         """Keep only so much of what happens to keys."""
@@ -115,21 +163,24 @@ class WatchedMachine(StateMachine):
         payload: bytes,
         reads: Sequence[tuple[int, list[bytes]]] = (),
         batch: Batch | None = None,
+        skips: tuple[int, ...] = (),
     ) -> Outcome:
         """Report and apply."""
         self._watch(index, term, payload)
+        outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
         if self._is_first(index):
-            self._reference.apply_commands(index, term, time_ms, payload)
-        outcome = super().apply_commands(index, term, time_ms, payload, reads, batch)
+            self._reference.apply_commands(index, term, time_ms, payload, (), None, skips)
         self._order.applied(index, payload, [slot for slot, _ in reads], outcome)
         return outcome
 
-    def apply_empty(self, index: int, term: int, time_ms: int) -> None:
+    def apply_empty(
+        self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
+    ) -> None:
         """Report and apply."""
-        self._watch(index, term, b"")
+        self._watch(index, term, appliers)
         if self._is_first(index):
-            self._reference.apply_empty(index, term, time_ms)
-        super().apply_empty(index, term, time_ms)
+            self._reference.apply_empty(index, term, time_ms, appliers, skips)
+        super().apply_empty(index, term, time_ms, appliers, skips)
 
     def apply_membership(
         self,
@@ -139,9 +190,10 @@ class WatchedMachine(StateMachine):
         members: tuple[int, ...],
         removed: tuple[int, ...],
         payload: bytes,
+        skips: tuple[int, ...] = (),
     ) -> None:
         """Report and apply."""
         self._watch(index, term, payload)
         if self._is_first(index):
-            self._reference.apply_membership(index, term, time_ms, members, removed, payload)
-        super().apply_membership(index, term, time_ms, members, removed, payload)
+            self._reference.apply_membership(index, term, time_ms, members, removed, payload, skips)
+        super().apply_membership(index, term, time_ms, members, removed, payload, skips)

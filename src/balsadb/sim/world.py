@@ -18,6 +18,7 @@ from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
 from balsadb.replica import Replica
+from balsadb.replica.incidents import Incident
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.any_command import AnyCommandClient
 from balsadb.sim.bulk import BulkClient
@@ -40,6 +41,8 @@ from balsadb.sim.history import Action, Operation
 from balsadb.sim.members import MemberWatch
 from balsadb.sim.nemesis import Nemesis
 from balsadb.sim.network import Network
+from balsadb.sim.prober import Prober
+from balsadb.sim.repairs import Repairs
 from balsadb.sim.scheduler import Scheduler
 from balsadb.sim.server import Server
 from balsadb.sim.sessions import SessionClient
@@ -47,7 +50,7 @@ from balsadb.sim.trace import Event, message_event
 from balsadb.sim.types import TypesClient
 from balsadb.sim.users import Guest
 from balsadb.sim.visitor import Visitor
-from balsadb.sim.watched import Reference
+from balsadb.sim.watched import Reference, WatchedMachine
 
 SAFETY_US = 6_000_000
 """Length of the safety phase."""
@@ -111,6 +114,10 @@ class World:
             self.clients.append(
                 AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
             )
+        self.repairs = Repairs(self)
+        if self.plan.raises or self.plan.drifts:
+            rng = random.Random(f"prober of {seed}")
+            self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
         """When each server was asked last."""
@@ -203,6 +210,8 @@ class World:
                         self.reset_connection(a, b)
         for client in self.clients:
             client.stopped = True
+        if self.plan.raises:
+            self.repairs.operate()
         deadline = self.scheduler.now_us + LIVENESS_US
         for node, server in self.servers.items():
             self._probe(server, node)
@@ -244,7 +253,7 @@ class World:
         if not all({server.id, -server.id} <= self._answered for server in working):
             return False
         indexes = {s.replica.machine.applied_index if s.replica else -1 for s in working}
-        return len(indexes) == 1 and indexes == {self.log_checker.newest}
+        return indexes == {self.log_checker.newest} and not self.repairs.is_outvoted(configuration)
 
     def _newest_configuration(self) -> Configuration:
         """Return the configuration of the server that has applied most."""
@@ -379,6 +388,9 @@ class World:
     def _compare_digest(self, server: Server) -> None:
         if server.replica is not None:
             machine = server.replica.machine
+            assert isinstance(machine, WatchedMachine)
+            if machine.has_drifted or server.replica.is_broken:
+                return
             if server.joins is not None and not machine.configuration:
                 return  # it knows the members only from the first configuration in the log on
             if self.reference.applied_index == machine.applied_index:
@@ -395,6 +407,10 @@ class World:
         """Let the subscribers of a server know that messages have passed it by."""
         if self.feeds is not None:
             self.feeds.listeners.missed(server)
+
+    def logged(self, server: Server, incidents: Sequence[Incident]) -> None:
+        """Look at what a server logs about entries that fail and states that differ."""
+        self.repairs.seen(server, incidents)
 
     def _acknowledged(self, server: Server) -> None:
         """Check that what a client learns from the state of a server can't be lost any more."""

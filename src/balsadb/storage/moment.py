@@ -16,12 +16,13 @@ from datetime import UTC, datetime
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.machine import StateMachine
 from balsadb.raft.types import Millis
+from balsadb.replica.appliers import verdicts_in
 from balsadb.storage.backup import Summary, write_backup
 from balsadb.storage.index import LogIndex
 from balsadb.storage.inspect import at_rest, inspect
 from balsadb.storage.links import link_state
 from balsadb.storage.state import StateStore
-from balsadb.storage.view import apply_entry, first_members, read_entries, replay_log
+from balsadb.storage.view import apply_stored, first_members, read_entries, replay_log
 
 
 def is_data_directory(path: str) -> bool:
@@ -63,10 +64,11 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
             link_state(report.state.path, work, _copy)
         with closing(StateStore(work)) as state:
             machine = StateMachine(first_members(report.meta, recovered), state, held)
+            skips = verdicts_in(recovered.appliers)
             for entry in read_entries(wal, index, machine.applied_index + 1, last):
                 if moment is not None and entry.time_ms >= moment.stop:
                     break
-                apply_entry(machine, entry)
+                apply_stored(machine, entry, skips)
             _write_changes(machine, state)
             return write_backup(path, state, machine.log_time_ms)
 

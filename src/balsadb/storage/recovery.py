@@ -34,7 +34,7 @@ from array import array
 from bisect import bisect_right
 
 from balsadb.errors import DataError, ProtocolError
-from balsadb.raft.entry import decode_entry
+from balsadb.raft.entry import decode_entry, has_appliers
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import NO_NODE, NUMBER_MAX, Entry, EntryKind, HardState, Index, Millis, Term
 from balsadb.storage import records
@@ -67,7 +67,7 @@ _KIND_MAX = max(EntryKind)
 class _Scanned:
     """The records of one batch, checked but not yet believed."""
 
-    __slots__ = ("bad", "extras", "heads", "lengths", "memberships", "offsets")
+    __slots__ = ("bad", "extras", "heads", "lengths", "offsets", "standing")
 
     def __init__(self) -> None:
         self.bad: int | None = None
@@ -76,7 +76,8 @@ class _Scanned:
         self.lengths = array("I")
         self.heads: list[tuple[int, Term, Index, Millis, int]] = []
         """Record kind, term, index, time, entry kind of each entry."""
-        self.memberships: list[bytes] = []
+        self.standing: list[bytes] = []
+        """Entries that count before they are applied: members and appliers."""
         self.extras: list[tuple[int, bytes]] = []
         """Offset and body of the other records."""
 
@@ -102,7 +103,7 @@ class Replay:
         """The newest batch was torn: what lies behind `end` in the newest segment must be zeroed."""
         self._codec = Codec(store_id)
         self._terms: list[tuple[Index, Term]] = []
-        self._memberships: list[Entry] = []
+        self._standing: list[Entry] = []
         self._last_time_ms: Millis = 0
         self._fed = 0
         self._floating = True
@@ -230,9 +231,9 @@ class Replay:
             if entry_term != term or not terms:
                 term = entry_term
                 terms.append((index, term))
-        for encoded in scanned.memberships:
+        for encoded in scanned.standing:
             try:
-                self._memberships.append(decode_entry(encoded))
+                self._standing.append(decode_entry(encoded))
             except ProtocolError as error:
                 raise self._damage(offsets[0], str(error)) from error
         self._last_time_ms = heads[-1][3]
@@ -243,8 +244,8 @@ class Replay:
         """Forget the entries from `first` on: an entry replaces them (rule W2)."""
         while self._terms and self._terms[-1][0] >= first:
             self._terms.pop()
-        while self._memberships and self._memberships[-1].index >= first:
-            self._memberships.pop()
+        while self._standing and self._standing[-1].index >= first:
+            self._standing.pop()
 
     def _take_mark(self, offset: int, mark: CompactionMark, keep: bool) -> None:
         """Let a compaction count: the entries up to it are no longer part of the log (rule C4).
@@ -261,13 +262,13 @@ class Replay:
         if contradicts:
             raise self._damage(offset, f"{mark} contradicts the log")
         if not keep:
-            self._terms, self._memberships = [], []
+            self._terms, self._standing = [], []
             index.reset(mark.index + 1)
             self._floating = False
         # Where the segment with the marked entry is gone, the entries behind it began a run of their own.
         behind = [run for run in self._terms if run[0] > mark.index]
         self._terms = [(mark.index, mark.term), *behind[behind[:1] == [(mark.index + 1, mark.term)] :]]
-        self._memberships = [entry for entry in self._memberships if entry.index > mark.index]
+        self._standing = [entry for entry in self._standing if entry.index > mark.index]
         self.mark = mark
 
     def _term_at(self, index: Index) -> Term | None:
@@ -292,7 +293,8 @@ class Replay:
             last_index=last,
             terms=tuple(self._terms),
             last_time_ms=self._last_time_ms,
-            memberships=tuple(self._memberships),
+            memberships=tuple(entry for entry in self._standing if not has_appliers(entry)),
+            appliers=tuple(entry for entry in self._standing if has_appliers(entry)),
         )
 
     def _damage(self, offset: int, problem: str) -> DataError:
@@ -326,8 +328,8 @@ def _scan(codec: Codec, data: bytes, at: int, batch: BatchHeader) -> _Scanned:
             found.heads.append(fields)
             found.offsets.append(position)
             found.lengths.append(FRAME.size + length)
-            if fields[4] == EntryKind.MEMBERSHIP:
-                found.memberships.append(data[position:end])
+            if fields[4] == EntryKind.MEMBERSHIP or (fields[4] == EntryKind.NOOP and length > _ENTRY.size):
+                found.standing.append(data[position:end])
         else:
             found.extras.append((position, body))
         position = end

@@ -31,13 +31,14 @@ from balsadb.raft.configuration import decode_configuration, encode_configuratio
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Index, Member, Term
+from balsadb.replica.appliers import verdicts_in
 from balsadb.storage.datadir import DataDirectory
 from balsadb.storage.files import Files
 from balsadb.storage.meta import Meta
 from balsadb.storage.opening import open_log
 from balsadb.storage.state import Current, StateDirectory, StateStore, make_durable
 from balsadb.storage.survivors import Survivor, initial
-from balsadb.storage.view import apply_entry, first_members
+from balsadb.storage.view import apply_stored, first_members
 from balsadb.storage.wal import Wal, WalOptions
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -149,8 +150,9 @@ def _advance(
     try:
         machine = StateMachine(first_members(meta, recovered), store, store.bookkeeping)
         last = recovered.last_index
+        skips = verdicts_in(recovered.appliers)
         while machine.applied_index < last:
-            _apply_some(machine, store, wal, last)
+            _apply_some(machine, store, wal, last, skips)
         payload, index = encode_configuration(new), last + 1
         machine.apply_membership(index, term, machine.log_time_ms, new.voters, new.removed, payload)
         _bring(machine, store)
@@ -161,12 +163,14 @@ def _advance(
         store.close()
 
 
-def _apply_some(machine: StateMachine, store: StateStore, wal: Wal, last: Index) -> None:
+def _apply_some(
+    machine: StateMachine, store: StateStore, wal: Wal, last: Index, skips: dict[Index, tuple[int, ...]]
+) -> None:
     entries = wal.read(machine.applied_index + 1, last, READ_BYTES_MAX)
     if not entries:
         raise InvariantError(f"entry {machine.applied_index + 1} is not in the log that was just opened")
     for entry in entries:
-        apply_entry(machine, entry)
+        apply_stored(machine, entry, skips)
         full = machine.changed_keys >= CHECKPOINT_KEYS or machine.changed_bytes >= CHECKPOINT_BYTES
         if full or machine.store.cleared:
             _bring(machine, store)
@@ -181,4 +185,4 @@ def _bring(machine: StateMachine, store: StateStore) -> None:
     for _ in checkpoint.build(file):
         pass
     store.write(file)
-    machine.store.written(checkpoint)
+    machine.written(checkpoint)

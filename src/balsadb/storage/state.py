@@ -3,6 +3,7 @@
     group-0/state/CURRENT     name of the directory in use, and the index at which it was installed (0: it was
                               not); replaced in one step (rule C4)
     group-0/state/<name>/     a RocksDB
+    group-0/diverged/<index>/ one that was replaced because it differed from the majority's (rule S10)
 
 RocksDB needs no log of its own: after a crash it holds the newest checkpoint that was written, whole, and the
 entries behind it are applied again from the Raft log (rule C1).
@@ -60,6 +61,9 @@ from balsadb.storage.writeback import HANDED_BYTES, Writeback
 
 POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
+DIVERGED = "diverged"
+DIVERGED_KEPT = 2
+"""States that are kept there, the newest ones."""
 BLOCK_CACHE_BYTES = 32 * 1024 * 1024
 """RocksDB's memory for blocks of its files, by default."""
 NEXT_CHECKPOINT = "next-cut"
@@ -512,6 +516,19 @@ class StateDirectory:
             file.close()
         files.rename(temporary, pointer)
         files.sync_directory(self.path)
+
+    def set_aside(self, store: StateStore, index: Index) -> str:
+        """Keep a state that has diverged for people to look at, durably; return where. In a worker thread."""
+        directory = f"{os.path.dirname(self.path)}/{DIVERGED}"
+        path = f"{directory}/{index}"
+        self._files.make_directories(directory)
+        kept = sorted(int(name) for name in self._files.list(directory) if name.isdigit())
+        for old in {*kept[: 1 - DIVERGED_KEPT], index}:
+            shutil.rmtree(f"{directory}/{old}", ignore_errors=True)
+        store.copy_to(path).close()
+        make_durable(self._files, path)
+        self._files.sync_directory(directory)
+        return path
 
     def clean(self) -> None:
         """Remove the states that don't count any more, or never did."""

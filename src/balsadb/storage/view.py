@@ -10,16 +10,19 @@ from __future__ import annotations
 import os
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
-from balsadb.errors import DataError
+from balsadb.errors import DataError, LocalFault
+from balsadb.kv.faults import EntryFailed
 from balsadb.kv.machine import StateMachine
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry, payload_of
 from balsadb.raft.options import Recovered
-from balsadb.raft.types import Entry, EntryKind, Index, NodeId
+from balsadb.raft.types import Entry, Index, NodeId
+from balsadb.replica.appliers import verdicts_in
+from balsadb.replica.entries import apply_entry
 from balsadb.storage.files import OsFiles
 from balsadb.storage.index import LogIndex
 from balsadb.storage.links import link_state
@@ -90,9 +93,9 @@ def committed_machine(group: str, meta: Meta, current: Current | None) -> Iterat
         index = LogIndex()
         recovered = replay_log(directory, meta.store_id, index)
         machine = StateMachine(first_members(meta, recovered), store, bookkeeping)
-        first = machine.applied_index + 1
+        first, skips = machine.applied_index + 1, verdicts_in(recovered.appliers)
         for entry in read_entries(directory, index, first, recovered.hard_state.commit):
-            apply_entry(machine, entry)
+            apply_stored(machine, entry, skips)
         yield machine
 
 
@@ -139,13 +142,12 @@ def read_entries(directory: str, index: LogIndex, first: Index, last: Index) -> 
         first += len(extent.offsets)
 
 
-def apply_entry(machine: StateMachine, entry: Entry) -> None:
-    """Let a machine apply an entry, whatever its kind."""
-    index, term, time_ms, payload = entry.index, entry.term, entry.time_ms, payload_of(entry)
-    if entry.kind is EntryKind.COMMANDS:
-        machine.apply_commands(index, term, time_ms, payload)
-    elif entry.kind is EntryKind.MEMBERSHIP:
-        new = decode_configuration(payload)
-        machine.apply_membership(index, term, time_ms, new.everyone(), new.removed, payload)
-    else:
-        machine.apply_empty(index, term, time_ms)
+def apply_stored(machine: StateMachine, entry: Entry, skips: Mapping[Index, tuple[int, ...]]) -> None:
+    """Apply an entry of a stopped node, without what the verdicts in its log say to skip.
+
+    Raises LocalFault when it fails.
+    """
+    try:
+        apply_entry(machine, entry, skips.get(entry.index, ()))
+    except EntryFailed as failure:
+        raise LocalFault(f"{failure}\n{failure.fault.traceback}") from failure

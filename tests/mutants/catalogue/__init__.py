@@ -21,6 +21,7 @@ from mutants.catalogue.snapshots import SNAPSHOTS
 from mutants.catalogue.storage import STORAGE
 from mutants.catalogue.transfer import TRANSFER
 from mutants.catalogue.users import USERS
+from mutants.catalogue.verdicts import VERDICTS
 
 __all__ = ["FOCUSES", "MUTANTS", "Mutant"]
 
@@ -45,4 +46,5 @@ MUTANTS = (
     *PRESSURE,
     *CLERK,
     *FEED_BUGS,
+    *VERDICTS,
 )

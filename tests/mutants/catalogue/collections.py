@@ -83,21 +83,21 @@ COLLECTIONS = (
         "databases are not part of a checkpoint",
         "C2",
         100,
-        ("kv.machine:StateMachine.freeze", "databases.plain() if level else ()", "()"),
+        ("kv.machine:StateMachine._bookkeeping", "databases.plain() if level else ()", "()"),
         focus=TYPES,
     ),
     mutant(
         "collections get the names of others after a start",
         "C2",
         100,
-        ("kv.machine:StateMachine.freeze", "databases.births if level else 0", "0"),
+        ("kv.machine:StateMachine._bookkeeping", "databases.births if level else 0", "0"),
         focus=TYPES,
     ),
     mutant(
         "scripts are not part of a checkpoint",
         "C2",
         100,
-        ("kv.machine:StateMachine.freeze", "self._space.scripts.plain()", "()"),
+        ("kv.machine:StateMachine._bookkeeping", "self._space.scripts.plain()", "()"),
         focus=TYPES,
     ),
     mutant(
@@ -112,7 +112,7 @@ COLLECTIONS = (
         "C4",
         100,
         (
-            "kv.machine:StateMachine.restore",
+            "kv.machine:StateMachine._load",
             "self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)",
             "pass",
         ),

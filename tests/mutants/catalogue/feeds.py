@@ -94,7 +94,7 @@ FEED_BUGS = (
         "a start publishes again what it replays",
         "S4",
         40,
-        ("replica.executor:Executor.apply", "if entry.index <= self._loaded_index:", "if False:"),
+        ("replica.executor:Executor._apply_entry", "if index <= self._loaded_index:", "if False:"),
         focus=FEEDS,
     ),
     mutant(
@@ -130,14 +130,14 @@ FEED_BUGS = (
         "changes are passed over in silence after an installed state",
         "C4",
         40,
-        ("kv.machine:StateMachine.restore", "self._space.history.begin(bookkeeping.index)", "pass"),
+        ("kv.machine:StateMachine._load", "self._space.history.begin(bookkeeping.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
         "after a start a node claims to know all changes",
         "C4",
         40,
-        ("kv.machine:StateMachine.restore", "history.begin(bookkeeping.index)", "history.begin(0)"),
+        ("kv.machine:StateMachine._load", "history.begin(bookkeeping.index)", "history.begin(0)"),
         focus=CALM,
     ),
     mutant(

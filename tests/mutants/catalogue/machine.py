@@ -7,7 +7,7 @@ MACHINE = (
         "a revision counts the reads that rode along",
         "S4",
         40,
-        ("kv.execution:_run", "space.position = position\n", "space.position = len(replies)\n"),
+        ("kv.execution:_run", "commands[position], position\n", "commands[position], len(replies)\n"),
     ),
     scripted(
         "a refused command has done half of its work",
@@ -24,7 +24,7 @@ MACHINE = (
         "S4",
         "kv/test_machine.py::TestOrderOfEntries",
         (
-            "kv.machine:StateMachine.apply_commands",
+            "kv.machine:StateMachine._run",
             "if batch is None:",
             "assert batch is not None\n    if False:",
         ),
@@ -62,14 +62,14 @@ MACHINE = (
         "S8",
         "kv/test_machine.py::TestDigest",
         (
-            "kv.machine:StateMachine.apply_commands",
+            "kv.machine:StateMachine._run",
             "replies = run_batch(",
-            "early = self.digest()\n    replies = run_batch(",
+            "self.early = self.digest()\n    replies = run_batch(",
         ),
         (
-            "kv.machine:StateMachine.apply_commands",
-            "self._digests.fulfil(index, self.digest())",
-            "self._digests.fulfil(index, early)",
+            "kv.machine:StateMachine._end",
+            "self.digest())",
+            "self.early)",
         ),
     ),
 )

@@ -45,7 +45,7 @@ SNAPSHOTS = (
         "C1, P2",
         60,
         (
-            "kv.machine:StateMachine.freeze",
+            "kv.machine:StateMachine._bookkeeping",
             "tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items()))",
             "()",
         ),
@@ -55,7 +55,7 @@ SNAPSHOTS = (
         "log time is left out of the state",
         "C2, S6",
         60,
-        ("kv.machine:StateMachine.freeze", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
+        ("kv.machine:StateMachine._bookkeeping", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
         focus=CHECKPOINTS,
     ),
     mutant(

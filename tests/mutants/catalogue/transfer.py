@@ -37,7 +37,7 @@ TRANSFER = (
         "an old copy is sent behind which the log is gone",
         "C5",
         60,
-        (f"{SENDER}._current_copy", "if copy is None or copy.offer.index <", "if copy is None or 0 >"),
+        (f"{SENDER}._current_copy", "not is_ours or copy.offer.index <", "not is_ours or 0 >"),
         focus=LATE,
     ),
     mutant(
@@ -69,7 +69,7 @@ TRANSFER = (
         "an older state is installed over a newer one",
         "C4, scenario 61",
         100,
-        (f"{RECEIVER}.begin", "if offer.index <= self._driver.replica.machine.applied_index:", "if False:"),
+        (f"{RECEIVER}.begin", "if self._has(offer):", "if False:"),
         ("raft.core:Core.wants", "index > self.log.applied_index", "True"),
         ("replica.executor:Executor.begin_install", "self._machine.store.checkpoints", "False"),
         focus=LATE,

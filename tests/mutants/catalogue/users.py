@@ -26,7 +26,7 @@ USERS = (
         "users are not part of a checkpoint",
         "C1",
         40,
-        ("kv.machine:StateMachine.freeze", "users=self.users.data,", ""),
+        ("kv.machine:StateMachine._bookkeeping", "users=self._users.data,", ""),
         focus=AT_WORK | {"small_checkpoints": True, "crashes": 60.0},
     ),
     scripted(
@@ -57,7 +57,7 @@ USERS = (
         "a digest does not cover the users",
         "S8",
         "kv/test_users.py::test_a_digest_covers_the_users",
-        ("kv.machine:StateMachine.digest", "if self.users.data:", "if False:"),
+        ("kv.machine:StateMachine.digest", "if self._users.data:", "if False:"),
     ),
     scripted(
         "a request does not say whose it is",

@@ -321,7 +321,8 @@ class LabCluster(World):
         before = self._reached.get(node)
         if before is not None and self.servers[node].state.installed > before:
             before = self.servers[node].state.installed
-        assert before is None or index == before + 1, f"server {node} applies {index} after {before}"
+        again = self.repairs.counts["Fault"] > 0 and before is not None and index <= before  # rolled back
+        assert again or before is None or index == before + 1, f"server {node} applies {index} after {before}"
         self._reached[node] = index
         if index not in self.appliers:
             self._note_values(index, payload)

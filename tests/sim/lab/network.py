@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from balsadb.raft.messages import (
     AppendResponse,
+    ApplyReport,
     Message,
     ProposeRejected,
     ReadIndexResponse,
@@ -40,7 +41,7 @@ class LabNetwork(Network):
     reordering = False
     """Hold most answers back for 200 to 2,200 ms."""
     calls = 0
-    """Messages that are not answers: what the testers count as remote procedure calls."""
+    """Raft's messages that are not answers: what the testers count as remote procedure calls."""
     bytes_sent = 0
     """Of all messages, each in a frame of its own."""
 
@@ -52,7 +53,7 @@ class LabNetwork(Network):
 
     def send(self, message: Message) -> None:
         is_answer = type(message) in ANSWERS
-        self.calls += not is_answer
+        self.calls += not is_answer and type(message) is not ApplyReport
         self.bytes_sent += len(encode_messages([message]))
         if self.reordering and is_answer and not self.healthy and self._rng.random() < REORDERED:
             self.sent += 1

@@ -49,6 +49,7 @@ def test_follower_failure_one_may_be_gone_and_not_both(seed):
         lab.cut(lab.neighbour(lab.check_one_leader(), 1))
         lab.one(2, retry=False)
         lab.run(ELECTION_MS)
+        lab.run(ELECTION_MS / 2)  # the leader notes in the log that the follower is silent
         newest = lab.one(2, retry=False)
 
         leader = lab.check_one_leader()

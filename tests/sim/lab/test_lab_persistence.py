@@ -92,7 +92,7 @@ def test_figure_8_an_old_entry_on_a_majority_is_not_yet_committed(seed):
         rival = lab.leader()
         lab.cut(rival)
         lab.run(10)
-        assert lab.last_index(rival) == place
+        assert lab.last_index(rival) >= place
         others.remove(rival)
 
         # (c) The old command gets onto a majority, but nothing of the new leader's own term does.

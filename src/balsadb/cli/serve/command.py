@@ -233,6 +233,29 @@ def serve(
             help="File with any of these settings, named like the flags. Flags and variables win.",
         ),
     ] = None,
+    watchdog_ms: Annotated[
+        int | None,
+        typer.Option(
+            envvar="BALSADB_WATCHDOG_MS",
+            help="When a node whose event loop makes no progress ends; 0: never.  [default: 30000]",
+        ),
+    ] = None,
+    skip_entry: Annotated[
+        int | None,
+        typer.Option(
+            metavar="INDEX",
+            envvar="BALSADB_SKIP_ENTRY",
+            help="Skip a log entry that stops every node; give it to all of them. See docs/operations.md.",
+        ),
+    ] = None,
+    trust_node: Annotated[
+        int | None,
+        typer.Option(
+            metavar="ID",
+            envvar="BALSADB_TRUST_NODE",
+            help="Take this node's data if the nodes have diverged and no majority agrees.",
+        ),
+    ] = None,
 ) -> None:
     """Run one server.
 
@@ -289,5 +312,8 @@ def serve(
         "password_file": password_file,
         "insecure": insecure,
         "log_format": log_format,
+        "watchdog_ms": watchdog_ms,
+        "skip_entry": skip_entry,
+        "trust_node": trust_node,
     }
     run(settings, config)

@@ -79,11 +79,14 @@ class EventLog:
 
     def say(self, event: str, level: Level = "info", /, **fields: Value) -> None:
         """Write one line, unless there were very many of its kind just now."""
+        if not self.muted and self._kinds.setdefault(event, _Kind()).take(self._monotonic()):
+            self.say_always(event, level, **fields)
+
+    def say_always(self, event: str, level: Level = "info", /, **fields: Value) -> None:
+        """Write one line of a kind whose number is bounded otherwise, and whose last line must be true."""
         if self.muted:
             return
         kind = self._kinds.setdefault(event, _Kind())
-        if not kind.take(self._monotonic()):
-            return
         stamp = datetime.fromtimestamp(self._wall(), UTC).isoformat(timespec="milliseconds")
         record: dict[str, Value] = {"time": stamp.replace("+00:00", "Z"), "level": level}
         record["node"] = self._node or None

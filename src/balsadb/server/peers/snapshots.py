@@ -1,4 +1,4 @@
-"""Sending the state to followers that need compacted entries, and taking it from a leader (rules C4, C5).
+"""Sending the state to nodes that need compacted entries or a repair, and taking it (rules C4, C5, S10).
 
 A transfer has a connection of its own, so that heartbeats never wait behind it, and takes only a share of the
 time of disk and network: after each piece the sender rests for as long as the piece took. A connection that
@@ -99,6 +99,8 @@ class SnapshotSender:
         """Bytes of states sent since the start."""
         self._copy: Outgoing | None = None
         """The newest copy."""
+        self._copied: StateStore | None = None
+        """Of which state it is: one that was replaced may have diverged."""
         self._copies: dict[NodeId, Outgoing] = {}
         """What each follower is being sent."""
         self._copying = asyncio.Lock()
@@ -166,8 +168,9 @@ class SnapshotSender:
         replica = self._driver.replica
         async with self._copying:
             copy = self._copy
-            if copy is None or copy.offer.index < max(least, replica.node.first_index - 1):
-                self._copy = None
+            is_ours = self._copied is self._checkpoints.store
+            if copy is None or not is_ours or copy.offer.index < max(least, replica.node.first_index - 1):
+                self._copy, self._copied = None, self._checkpoints.store
                 self._let_go(copy)
                 index = replica.snapshot_index
                 # What the copy holds is at least as new as the newest durable checkpoint, where the log
@@ -261,7 +264,7 @@ class SnapshotReceiver:
 
     async def begin(self, owner: Inbox, offer: Offer) -> Transfer:
         """Answer an offer; what an older connection was sending is given up."""
-        if offer.index <= self._driver.replica.machine.applied_index:
+        if self._has(offer):
             return Installed(self._driver.replica.machine.applied_index)
         self._check_use(offer)
         if self._installing:
@@ -294,7 +297,7 @@ class SnapshotReceiver:
             incoming = self._of(owner)
             await asyncio.to_thread(incoming.verify)
         while self._of(owner) and not replica.begin_install(incoming.offer.index):
-            if replica.machine.applied_index >= incoming.offer.index:
+            if self._has(incoming.offer):
                 async with self._files:
                     if self._owner is owner:
                         await asyncio.to_thread(incoming.drop)
@@ -305,6 +308,11 @@ class SnapshotReceiver:
         # the disk and what is in memory must not differ.
         self._incoming, self._installing = None, True
         try:
+            if replica.gate.diverged:
+                path = await asyncio.to_thread(
+                    self._directory.set_aside, self._checkpoints.store, replica.snapshot_index
+                )
+                event_log.say("state-kept", "warning", path=path, message="the diverged state is kept aside")
             store = await asyncio.to_thread(incoming.put_in_place, self._directory)
             old = self._install(store, *await asyncio.to_thread(_read, store))
         except (LocalFault, OSError) as error:
@@ -315,6 +323,11 @@ class SnapshotReceiver:
         await asyncio.to_thread(old.close)
         await asyncio.to_thread(self._directory.clean)
         return Installed(offer.index)
+
+    def _has(self, offer: Offer) -> bool:
+        """Tell whether this node has applied as much, and has no other reason to replace its state."""
+        replica = self._driver.replica
+        return offer.index <= replica.machine.applied_index and not replica.node.core.wanted_index
 
     def _check_use(self, offer: Offer) -> None:
         """Refuse a state that the log here does not reach back to: this node waits for a newer one."""

@@ -133,6 +133,8 @@ class NodeData:
             request_timeout_ms=config.request_timeout_ms,
             resend_ms=config.election_timeout_ms,
             release_bytes=config.snapshot_log_bytes // 2,
+            skip_entry=config.skip_entry,
+            trust_node=config.trust_node,
         )
         presence = Presence(config.presence_bytes, secrets.token_bytes(16))
         return Replica(

@@ -22,6 +22,7 @@ from balsadb.kv.records import Record
 from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId
+from balsadb.replica.incidents import Incident
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
@@ -117,6 +118,10 @@ class Driver:
         self.on_wait: Callable[[], None] = _nothing
         """Is called when all is done and the node waits for others: the moment for work that must not delay
         clients."""
+        self.on_incidents: Callable[[Sequence[Incident]], None] = _ignore
+        """Is told of entries that fail and states that differ."""
+        self.on_rolled_back: Callable[[], None] = _nothing
+        """Is called when all records have left memory."""
         self.on_checkpoints: Callable[[Sequence[Checkpoint]], None] = _ignore
         """Takes checkpoints to be written to the state."""
         self.on_snapshot: Callable[[NodeId, Index], None] = _ignore
@@ -267,8 +272,8 @@ class Driver:
                     self._note_end()
             effects = replica.turn(now_ms, wall_ms, self._disk_idle)
         except Exception as error:
-            # A broken invariant or data that can't be trusted: never go on (rule S4), also when
-            # memory ran out in the middle of an entry, or a bug showed there.
+            # A broken invariant or data that can't be trusted: never go on. What a command raises does not
+            # get here (rule S9).
             _stop(error)
         if effects.messages:
             self._send(effects.messages)
@@ -280,6 +285,10 @@ class Driver:
         if applied is not self._applied or known is not self._known or replica.removed != self._removed:
             self._applied, self._known, self._removed = applied, known, replica.removed
             self.on_configuration()
+        if effects.incidents:
+            self.on_incidents(effects.incidents)
+        if effects.rolled_back:
+            self.on_rolled_back()
         if effects.checkpoints:
             self.on_checkpoints(effects.checkpoints)
         for follower, least in effects.snapshots:

@@ -31,6 +31,7 @@ from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.observability import http_address
 from balsadb.server.observability.backups import Backups
 from balsadb.server.observability.event_log import event_log
+from balsadb.server.observability.incidents import Incidents
 from balsadb.server.observability.introspection import Introspection, Parts
 from balsadb.server.peers import joining
 from balsadb.server.peers.addresses import AddressBook
@@ -71,6 +72,8 @@ class Node:
         """Settings of Redis that are kept for CONFIG GET."""
         self.http_address: str | None = None
         """Where its HTTP port is, once that is open."""
+        self.incidents = Incidents()
+        """Commands that have raised, and states that differed."""
         self._clock = Clock()
         self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
@@ -148,6 +151,8 @@ class Node:
         )
         stack.push_async_callback(self._close_state)
         self._driver.on_checkpoints = self._checkpoints.add
+        self._driver.on_rolled_back = self._checkpoints.begin_anew
+        self._driver.on_incidents = self.incidents.take
         self._driver.on_wait = self._checkpoints.pause
         self._driver.on_collect = self._checkpoints.collect
 
@@ -496,6 +501,10 @@ class Node:
         """Say why this node can't serve now, or None when it can."""
         if self.replica.removed:
             return "this node was removed from the cluster"
+        if self.replica.gate.diverged:
+            return "this node has diverged from the majority and takes a snapshot"
+        if self.replica.repair.refusal is not None and (fault := self.replica.gate.fault) is not None:
+            return f"log entry {fault.index} has failed on this node"
         if self.replica.loading:
             return "the log is being replayed"
         if self.config.id not in self.replica.configuration.everyone():

@@ -14,9 +14,10 @@ from balsadb.server.observability.event_log import event_log, forward_logging
 from balsadb.server.peers import names
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.node import Node
+from balsadb.server.runtime.watchdog import Watchdog
 
 
-async def _serve(config: ServeConfig) -> None:
+async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
     stop = asyncio.Event()
     told: list[str] = []
     loop = asyncio.get_running_loop()
@@ -33,8 +34,14 @@ async def _serve(config: ServeConfig) -> None:
             starting.cancel()
             starting = None
 
+    def on_signal(number: int, frame: object) -> None:
+        # Not a handler of the loop's: Python runs this one also when the loop hangs.
+        watchdog.stopping()
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(ask_to_stop, signal.Signals(number))
+
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, ask_to_stop, number)
+        signal.signal(number, on_signal)
     node = Node(config)
     loop.add_signal_handler(signal.SIGHUP, node.reload)
     try:
@@ -43,11 +50,14 @@ async def _serve(config: ServeConfig) -> None:
                 await names.wait_for_own(flag, address)
         async with node:
             starting = None
+            watchdog.watch(node.replica, loop)
             await stop.wait()
             event_log.say("stopping", signal=told[0])
     except asyncio.CancelledError:
         if not told:
             raise
+    finally:
+        watchdog.finish()
     event_log.say("stopped", status=0)
 
 
@@ -72,4 +82,4 @@ def run(config: ServeConfig) -> None:
     except ImportError:  # no wheel for this platform
         runner = asyncio.Runner()
     with runner:
-        runner.run(_serve(config))
+        runner.run(_serve(config, Watchdog(config.watchdog_ms / 1000)))

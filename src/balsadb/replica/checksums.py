@@ -1,0 +1,108 @@
+"""The checksums of this node and of the others after each of the newest entries, compared (rule S10).
+
+A checksum covers all entries before it. So one comparison at the newest entry that two nodes have both
+applied tells whether they have ever differed.
+"""
+
+from __future__ import annotations
+
+import struct
+from bisect import bisect_left
+from typing import Final
+
+from balsadb.raft.messages import CHECKSUM_BYTES_MAX
+from balsadb.raft.quorum import Halves, is_quorum_of
+from balsadb.raft.types import Index, NodeId
+
+KEPT: Final = 8_192
+"""Checksums that are kept of each node, up to twice as many. Nodes further apart can't be compared."""
+_BYTES: Final = 4
+
+
+class Window:
+    """The checksums of one node after consecutive entries."""
+
+    __slots__ = ("first", "values")
+
+    def __init__(self, first: Index, values: list[int]) -> None:
+        self.first = first
+        self.values = values
+
+    @property
+    def last(self) -> Index:
+        """The newest of these entries."""
+        return self.first + len(self.values) - 1
+
+    def at(self, index: Index) -> int | None:
+        """Return the checksum after an entry, if it is kept."""
+        return self.values[index - self.first] if self.first <= index <= self.last else None
+
+    def trim(self) -> None:
+        """Forget the oldest when there are too many."""
+        if (gone := len(self.values) - KEPT) >= KEPT:
+            del self.values[:gone]
+            self.first += gone
+
+
+class Checksums:
+    """What one node knows."""
+
+    def __init__(self, index: Index, checksum: int) -> None:
+        self.own = Window(index, [checksum])
+        self._others: dict[NodeId, Window] = {}
+        self._packed: Index = 0
+
+    def begin(self, index: Index, checksum: int) -> None:
+        """Go on from a checkpoint or a snapshot."""
+        self.own, self._packed = Window(index, [checksum]), 0
+
+    def pack(self) -> bytes:
+        """Return the own ones that are new since the last time, behind the last one of then."""
+        own = self.own
+        count = min(own.last - max(self._packed, own.first) + 1, CHECKSUM_BYTES_MAX // _BYTES)
+        self._packed = own.last
+        return struct.pack(f"<{count}I", *own.values[-count:])
+
+    def take(self, node: NodeId, last: Index, packed: bytes) -> None:
+        """Take what `pack` has returned on another node, which has applied up to `last`."""
+        values = list(struct.unpack_from(f"<{len(packed) // _BYTES}I", packed))
+        first, known = last - len(values) + 1, self._others.get(node)
+        if not values:
+            self.forget(node)
+        elif known is not None and known.last == first and known.at(first) == values[0]:
+            known.values += values[1:]
+            known.trim()
+        else:
+            self._others[node] = Window(first, values)
+
+    def forget(self, node: NodeId) -> None:
+        """Compare with a node no more, until it says something new."""
+        self._others.pop(node, None)
+
+    def differing(self) -> dict[NodeId, Index]:
+        """Return the nodes that differ from this one, each with the newest entry that shows it."""
+        found: dict[NodeId, Index] = {}
+        for node, other in self._others.items():
+            index = min(self.own.last, other.last)
+            if index >= max(self.own.first, other.first) and self.own.at(index) != other.at(index):
+                found[node] = index
+        return found
+
+    def agreeing_with(self, node: NodeId, index: Index) -> list[NodeId]:
+        """Return the other nodes that have the checksum of one of them after an entry, that one included."""
+        checksum = self._others[node].at(index)
+        return sorted([one for one, other in self._others.items() if other.at(index) == checksum])
+
+    def outvoted_by(self, halves: Halves) -> list[NodeId]:
+        """Return a majority of the voters that agree with each other and not with this node; else nothing."""
+        for node, index in self.differing().items():
+            agreeing = self.agreeing_with(node, index)
+            if is_quorum_of(halves, agreeing):
+                return agreeing
+        return []
+
+    def first_difference(self, node: NodeId) -> Index:
+        """Return the oldest entry after which a differing node is known to differ."""
+        own, other = self.own, self._others[node]
+        both = range(max(own.first, other.first), min(own.last, other.last) + 1)
+        return both[bisect_left(both, True, key=lambda index: own.at(index) != other.at(index))]

@@ -1,0 +1,21 @@
+"""Applies an entry for which no client waits."""
+
+from __future__ import annotations
+
+from balsadb.kv.machine import StateMachine
+from balsadb.raft.configuration import decode_configuration
+from balsadb.raft.entry import has_appliers, payload_of
+from balsadb.raft.types import Entry, EntryKind
+
+
+def apply_entry(machine: StateMachine, entry: Entry, skips: tuple[int, ...]) -> None:
+    """Let a machine apply an entry, whatever its kind, without what verdicts say to skip. Raises
+    EntryFailed."""
+    index, term, time_ms, payload = entry.index, entry.term, entry.time_ms, payload_of(entry)
+    if entry.kind is EntryKind.COMMANDS:
+        machine.apply_commands(index, term, time_ms, payload, (), None, skips)
+    elif entry.kind is EntryKind.MEMBERSHIP:
+        new = decode_configuration(payload)
+        machine.apply_membership(index, term, time_ms, new.everyone(), new.removed, payload, skips)
+    else:
+        machine.apply_empty(index, term, time_ms, payload if has_appliers(entry) else b"", skips)

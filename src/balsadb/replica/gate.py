@@ -1,0 +1,136 @@
+"""How far this process may apply the committed entries, and what it skips of them (rules S9, S10)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.faults import Fault
+from balsadb.kv.machine import StateMachine
+from balsadb.raft.entry import payload_of
+from balsadb.raft.node import Node
+from balsadb.raft.types import Entry, Index
+from balsadb.replica.appliers import Appliers, decode_appliers, verdicts_in
+
+_ALL: Final = 2**61
+
+
+class ApplyGate:
+    """Follows the entries about appliers, which count as soon as they are committed and so before the entries
+    in front of them are applied."""
+
+    def __init__(self, node: Node, machine: StateMachine, boot: int) -> None:
+        self._node = node
+        self._machine = machine
+        self._boot = boot
+        self._replayed = node.commit_index
+        """An earlier process has applied the entries up to here (`raft.durability`)."""
+        self._reached: Index = 0
+        self._newest: Entry | None = None
+        self._commit_index: Index = 0
+        """The newest entry about appliers and the commit index, as of the last look at them."""
+        self._admission: Index = 0
+        """Index of the entry that has admitted this process; 0 when it is not admitted."""
+        self.limit: Index = 0
+        """The last entry that may be applied now."""
+        self.skips: dict[Index, tuple[int, ...]] = {}
+        """What committed verdicts say to skip."""
+        self.announced: dict[Index, tuple[int, ...]] = {}
+        """The same with those that are not committed."""
+        self.latest: Appliers | None = None
+        """The newest appliers, committed or not; None before the first."""
+        self.returned: Index = 0
+        """The newest admission that this process has returned."""
+        self.fault: Fault | None = None
+        """Why it waits in front of an entry."""
+        self.verdicts = 0
+        """How many verdicts there were about that entry when it raised."""
+        self.diverged: Index = 0
+        """The first entry after which its state is known to differ from the majority's; 0 for none."""
+        self.changed = True
+        """True when there is a change here that has not been acted on."""
+        self.renew()
+
+    @property
+    def reached(self) -> Index:
+        """The last entry that this process has ever had in its state."""
+        return max(self._reached, self._machine.applied_index)
+
+    @property
+    def replaying(self) -> bool:
+        """Tell whether the state is older than what clients have seen of it, after a rollback."""
+        return self._machine.applied_index < self._reached
+
+    @property
+    def is_open(self) -> bool:
+        """Tell whether every committed entry may be applied."""
+        return self.limit == _ALL
+
+    def follow(self) -> None:
+        """Take up what has changed in the log."""
+        log = self._node.log
+        newest = log.appliers[-1] if log.appliers else None
+        if newest is not self._newest or (
+            newest is not None
+            and self._commit_index < newest.index
+            and self._commit_index != log.commit_index
+        ):
+            self.renew()
+
+    def renew(self) -> None:
+        """Look at the log and the state again."""
+        log, stored = self._node.log, self._machine.appliers
+        self._newest, self._commit_index = log.appliers[-1] if log.appliers else None, log.commit_index
+        committed = [entry for entry in log.appliers if entry.index <= log.commit_index]
+        self.skips, self.announced = verdicts_in(committed), verdicts_in(log.appliers)
+        payload = payload_of(committed[-1]) if committed else stored
+        current = decode_appliers(payload) if payload else None
+        self.latest = current if self._newest is None else decode_appliers(payload_of(self._newest))
+        fault = self.fault
+        if fault is not None and self._is_settled(fault):
+            fault = None
+        self.fault = fault
+        self._admission = 0
+        for one in () if current is None else current.admitted:
+            if one.node == self._node.id and one.boot == self._boot:
+                self._admission = one.index
+        if fault is not None or self.diverged:
+            self.returned = max(self.returned, self._admission)
+        self.limit, self.changed = self._find_limit(current), True
+
+    def _is_settled(self, fault: Fault) -> bool:
+        """Tell whether there is one more verdict about an entry, or a snapshot behind it."""
+        verdicts = len(self.skips.get(fault.index, ()))
+        return verdicts > self.verdicts or fault.index <= self._machine.applied_index
+
+    def _find_limit(self, current: Appliers | None) -> Index:
+        if self.diverged:
+            return 0
+        limit = _ALL
+        if current is not None and self._admission <= self.returned:
+            limit = max(self._replayed, self.reached, current.floor)  # none of these can be skipped any more
+        for index, positions in self.announced.items():
+            if index > self._machine.applied_index and positions != self.skips.get(index):
+                limit = min(limit, index - 1)  # after a start the verdict is not yet known to be committed
+        return limit if self.fault is None else min(limit, self.fault.index - 1)
+
+    def fail(self, fault: Fault) -> None:
+        """Stop in front of an entry, until there is one more verdict about it or a snapshot behind it."""
+        self._reached = self.reached
+        self.fault, self.verdicts = fault, len(self.skips.get(fault.index, ()))
+        self.renew()
+
+    def diverge(self, index: Index) -> None:
+        """Apply nothing more until there is a snapshot."""
+        self.diverged = index
+        self.renew()
+
+    def stand_back(self) -> None:
+        """Return the admission, so that no verdict waits for this process."""
+        if self._admission > self.returned:
+            self.returned = self._admission
+            self.renew()
+
+    def installed(self) -> None:
+        """Go on behind another node's snapshot."""
+        self.diverged = 0
+        self.renew()

@@ -1,0 +1,229 @@
+"""Gets a node going again whose state has diverged, or on which an entry has raised (rules S9, S10).
+
+    an entry has raised here and ...
+        no node has applied it      the leader appends a verdict, and all nodes skip the command
+        another node has            this one takes a snapshot from it
+    a majority has another checksum this one takes a snapshot from one of them
+
+All this while the node takes part in Raft as ever: its log is sound.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.faults import Fault
+from balsadb.kv.features import ROBUST
+from balsadb.kv.machine import StateMachine
+from balsadb.kv.reply import Refusal
+from balsadb.raft.messages import ApplyReport
+from balsadb.raft.node import Node, Role
+from balsadb.raft.quorum import is_quorum_of
+from balsadb.raft.types import NO_NODE, EntryKind, Index, NodeId
+from balsadb.replica.appliers import Appliers, encode_appliers, majority_failed, revise
+from balsadb.replica.checkpoints import Checkpoints
+from balsadb.replica.checksums import Checksums
+from balsadb.replica.effects import Effects
+from balsadb.replica.gate import ApplyGate
+from balsadb.replica.incidents import Disputed, Diverged, Repairing, Unresolved
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.refusals import DIVERGED, REPAIRING, unresolved
+from balsadb.replica.reports import Reports
+
+URGENT_TICKS: Final = 5
+"""Between two reports while this process may not apply entries."""
+STAND_BACK_MS: Final = 1_000
+"""A node that has not got to an entry at which others have failed so long ago lets the verdict pass
+without it."""
+DISPUTE_MS: Final = 3_000
+"""A difference that lasts longer has no majority: a node that is outvoted says so sooner."""
+
+
+class Repair:
+    """Decides, from the reports of all nodes."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        options: ReplicaOptions,
+        gate: ApplyGate,
+        checksums: Checksums,
+        checkpoints: Checkpoints,
+        reports: Reports,
+    ) -> None:
+        self._node = node
+        self._machine = machine
+        self._options = options
+        self._gate = gate
+        self._checksums = checksums
+        self._checkpoints = checkpoints
+        self.reports = reports
+        self.due = True
+        """True when there is something to review."""
+        self.refusal: Refusal | None = None
+        """What clients are told while the state is of no use to them, and won't be in a moment."""
+        self.donor: NodeId = NO_NODE
+        """The node that is asked for a snapshot."""
+        self.dispute: Disputed | None = None
+        """A difference that no majority decides."""
+        self.applied_elsewhere: Index = 0
+        """The last entry that another process has applied, as far as is known."""
+        self._agreeing: list[NodeId] = []
+        """The nodes from which this one has diverged."""
+        self._leader = NO_NODE
+        self._level = 0
+        """The leader and the feature level as of the last review."""
+        self._failure: tuple[Fault | None, int] = None, 0
+        self._awaited: tuple[Index, int] = 0, 0
+        self._difference_ms = -1
+        """Since when this node has its fault, others wait at an entry, and another node differs."""
+
+    def tick(self) -> None:
+        """Let one tick pass."""
+        if not self._gate.is_open and self._node.core.now % URGENT_TICKS == 0:
+            self.reports.wanted = True
+        if self.reports.due:
+            self.due = True
+
+    @property
+    def has_work(self) -> bool:
+        """Tell whether `review` should run."""
+        is_new = self._leader != self._node.leader or self._level != self._machine.level
+        return self.due or self._gate.changed or is_new
+
+    def review(self, effects: Effects, now_ms: int) -> None:
+        """Act on what this node and the others report."""
+        node, gate = self._node, self._gate
+        others = self.reports.current()
+        self.applied_elsewhere = max([self.applied_elsewhere, *[one.reached for one in others.values()]])
+        self._compare(effects, now_ms)
+        if not node.core.installing:
+            self._choose_donor(effects, others)
+        self._find_refusal(effects, now_ms)
+        self._donate(effects, others)
+        self._stand_back(max([0, *[report.failed for report in others.values()]]), now_ms)
+        if node.role is Role.LEADER:
+            self._revise_appliers({**others, node.id: self.reports.own(self.donor)})
+            if self.donor and not node.transfer_leadership(self.donor):  # only a follower installs a snapshot
+                node.transfer_leadership()
+        effects.messages += self.reports.send(self.donor)
+        self._leader, self._level = node.leader, self._machine.level
+        self.due = gate.changed = False
+
+    # ---------------------------------------------------------------- this node's state
+
+    def _compare(self, effects: Effects, now_ms: int) -> None:
+        """Find out whether this node has diverged (rule S10)."""
+        checksums = self._checksums
+        differing = {} if self._gate.diverged or self._node.stateless else checksums.differing()
+        if not differing:
+            self.dispute, self._difference_ms = None, -1
+            return
+        if self._difference_ms < 0:
+            self._difference_ms = now_ms
+        agreeing = checksums.outvoted_by(self._node.core.halves)
+        lasts = now_ms - self._difference_ms >= DISPUTE_MS
+        if not agreeing and lasts and self._options.trust_node in differing:
+            agreeing = [self._options.trust_node]
+        if agreeing:
+            index = min([checksums.first_difference(one) for one in agreeing if one in differing])
+            self._agreeing, self.dispute = agreeing, None
+            self._gate.diverge(index)
+            self._checkpoints.wanted = True  # what is kept aside is the whole state
+            effects.incidents.append(Diverged(index, tuple(agreeing)))
+        elif lasts and (self.dispute is None or self.dispute.others != tuple(sorted(differing))):
+            index = min([checksums.first_difference(one) for one in differing])
+            self.dispute = Disputed(index, tuple(sorted(differing)))
+            effects.incidents.append(self.dispute)
+
+    def _choose_donor(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
+        """Ask a node for a snapshot, if only that helps and one has it."""
+        node, gate, differing = self._node, self._gate, self._checksums.differing()
+        least = max(gate.reached, 0 if gate.fault is None else gate.fault.index)
+        able = [one for one, report in others.items() if not report.diverged and report.applied >= least]
+        if gate.diverged:
+            # One that agreed with the majority; when they are gone, any whose state is not this node's.
+            able = [one for one in able if one in self._agreeing] or [one for one in able if one in differing]
+            if self._checkpoints.durable_index < self._machine.applied_index:
+                able = []
+        elif gate.fault is None:
+            able = []
+        elif self.donor not in able:
+            # It may have skipped the command by a verdict that is not known here yet.
+            able = [one for one in able if others[one].commit <= node.commit_index and one not in differing]
+        donor = self.donor if self.donor in able else min(able) if able else NO_NODE
+        if donor != self.donor:
+            self.donor = donor
+            if donor:
+                effects.incidents.append(Repairing(donor))
+        node.want_state(least if donor else 0)
+
+    def _find_refusal(self, effects: Effects, now_ms: int) -> None:
+        fault = self._gate.fault
+        if fault is not self._failure[0]:
+            self._failure = fault, now_ms
+        refusal = None
+        if self._gate.diverged or self.donor:
+            refusal = DIVERGED if self._gate.diverged else REPAIRING
+        elif fault is not None and now_ms - self._failure[1] >= self._options.request_timeout_ms:
+            refusal = unresolved(fault.index)
+            if refusal != self.refusal:
+                effects.incidents.append(Unresolved(fault))
+        self.refusal = refusal
+
+    # ---------------------------------------------------------------- the other nodes
+
+    def _donate(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
+        """Send a snapshot to the nodes that ask this one."""
+        for one, report in others.items():
+            least = max(report.reached, report.failed)
+            if report.donor == self._node.id and not self._gate.diverged:
+                if self._checkpoints.durable_index >= least:
+                    effects.snapshots.append((one, least))
+                elif self._machine.applied_index >= least and not self._machine.store.checkpoints:
+                    self._checkpoints.wanted = effects.again = True
+
+    def _stand_back(self, failed: Index, now_ms: int) -> None:
+        """Keep no verdict waiting while this node is far behind, or is being sent a snapshot."""
+        if failed != self._awaited[0]:
+            self._awaited = failed, now_ms
+        if (
+            failed > max(self._gate.reached, self.applied_elsewhere)
+            and now_ms - self._awaited[1] >= STAND_BACK_MS
+        ):
+            latest = self._gate.latest
+            if latest is not None and failed > latest.floor:
+                self._gate.stand_back()
+
+    def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:
+        """As leader, admit processes, end admissions and give verdicts (rule S9)."""
+        node, gate = self._node, self._gate
+        asking = {
+            one: report
+            for one, report in reports.items()
+            if report.verdicts == len(gate.announced.get(report.failed, ()))
+        }
+        failed, index = majority_failed(asking, node.core.halves), node.last_index + 1
+        may_force = failed > 0 and self._may_force(failed, reports)
+        if gate.latest is None and self._machine.level < ROBUST and not may_force:
+            return
+        current = gate.latest or Appliers(index)
+        silent = [one.node for one in current.admitted if self.reports.is_silent(one.node)]
+        revised = revise(current, index, reports, silent, failed, may_force)
+        if revised.skipped or (revised.floor, revised.admitted) != (current.floor, current.admitted):
+            node.propose_entry(EntryKind.NOOP, encode_appliers(revised))
+            gate.follow()
+
+    def _may_force(self, failed: Index, reports: dict[NodeId, ApplyReport]) -> bool:
+        """Tell whether an operator has had a majority skip an entry, and no living node has applied it."""
+        node = self._node
+        members = node.configuration.everyone()
+        forced = [one for one, report in reports.items() if report.forced and report.failed == failed]
+        if self._gate.latest is None and self._machine.level < ROBUST:
+            return all(one in forced for one in members)  # another one may be too old to read a verdict
+        return (
+            is_quorum_of(node.core.halves, forced)
+            and all(one in reports or self.reports.is_silent(one) for one in members)
+            and all(report.diverged or report.reached < failed for report in reports.values())
+        )

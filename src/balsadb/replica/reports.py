@@ -1,0 +1,128 @@
+"""The reports in which nodes tell each other how their state machines are doing (rules S9, S10)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.features import ROBUST
+from balsadb.kv.machine import StateMachine
+from balsadb.raft.messages import ApplyReport, Message
+from balsadb.raft.node import Node
+from balsadb.raft.types import NO_NODE, NodeId
+from balsadb.replica.checksums import Checksums
+from balsadb.replica.gate import ApplyGate
+
+REPORT_TICKS: Final = 25
+"""Between two reports when nothing happens."""
+SILENT_TICKS: Final = 100
+"""A node is silent when none has come for so long, or when its connection has closed. Ticks are counted and
+not time, so that a pause of this process makes no other node silent (rule B3)."""
+
+
+class Reports:
+    """This node's own, and the newest of each other one."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        boot: int,
+        gate: ApplyGate,
+        checksums: Checksums,
+        levels: dict[NodeId, int],
+    ) -> None:
+        self._node = node
+        self._machine = machine
+        self._boot = boot
+        self._gate = gate
+        self._checksums = checksums
+        self._levels = levels
+        self._sequence = 0
+        self._sent = 0
+        """The tick at which the last one was sent."""
+        self._said: tuple[int, ...] = ()
+        """What it said, besides how far the state had got."""
+        self.wanted = False
+        """True when one is to be sent although there is nothing new: the last one may have been lost."""
+        self._newest: dict[NodeId, ApplyReport] = {}
+        self._heard: dict[NodeId, int] = {}
+        """The tick at which each came."""
+
+    def take(self, report: ApplyReport) -> bool:
+        """Take a report; tell whether it should be acted on before the next regular review."""
+        source, known = report.source, self._newest.get(report.source)
+        if source in self._node.gone or (
+            known is not None and (report.boot, report.sequence) <= (known.boot, known.sequence)
+        ):
+            return False
+        is_news = known is None or self.is_silent(source) or _gist(report) != _gist(known)
+        self._newest[source], self._heard[source] = report, self._node.core.now
+        if report.diverged:
+            self._checksums.forget(source)
+        else:
+            self._checksums.take(source, report.applied, report.checksums)
+        return is_news
+
+    def lost(self, peer: NodeId) -> None:
+        """Note that the connection from a node has closed."""
+        self._heard[peer] = -SILENT_TICKS
+
+    def is_silent(self, node: NodeId) -> bool:
+        """Tell whether a node may be dead. None is right after this one's start."""
+        return node != self._node.id and self._node.core.now - self._heard.get(node, 0) >= SILENT_TICKS
+
+    def current(self) -> dict[NodeId, ApplyReport]:
+        """Return those of the other nodes that are not silent, and stop comparing with the silent ones."""
+        found: dict[NodeId, ApplyReport] = {}
+        for node, report in self._newest.items():
+            if self.is_silent(node):
+                self._checksums.forget(node)
+            else:
+                found[node] = report
+        return found
+
+    @property
+    def due(self) -> bool:
+        """Tell whether one is to be sent whatever it says."""
+        return self.wanted or self._node.core.now - self._sent >= REPORT_TICKS
+
+    def own(self, donor: NodeId, target: NodeId = NO_NODE, checksums: bytes = b"") -> ApplyReport:
+        """Return what this node has to say."""
+        node, gate = self._node, self._gate
+        fault = gate.fault
+        return ApplyReport(
+            node.id,
+            target,
+            node.term,
+            boot=self._boot,
+            sequence=self._sequence,
+            commit=node.commit_index,
+            applied=self._machine.applied_index,
+            reached=gate.reached,
+            returned=gate.returned,
+            failed=0 if fault is None else fault.index,
+            position=0 if fault is None else fault.position,
+            verdicts=0 if fault is None else gate.verdicts,
+            forced=fault is not None and not fault.error,
+            diverged=gate.diverged > 0,
+            donor=donor,
+            checksums=checksums,
+        )
+
+    def send(self, donor: NodeId) -> list[Message]:
+        """Return a new one for each node that can read it, if one is due or there is news."""
+        node, gist = self._node, _gist(self.own(donor))
+        if node.removed or (gist == self._said and not self.due):
+            self.wanted = False
+            return []
+        self._said, self.wanted = gist, False
+        self._sequence, self._sent = self._sequence + 1, node.core.now
+        checksums = self._checksums.pack()
+        targets = {*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}
+        return [
+            self.own(donor, one, checksums) for one in sorted(targets) if self._levels.get(one, 0) >= ROBUST
+        ]
+
+
+def _gist(report: ApplyReport) -> tuple[int, ...]:
+    return report.boot, report.returned, report.failed, report.verdicts, report.diverged, report.donor

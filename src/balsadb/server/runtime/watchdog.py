@@ -1,0 +1,103 @@
+"""Ends a node that hangs, so that its supervisor restarts it.
+
+A thread looks whether the event loop still runs. It counts its own wake-ups and not the time, so a process
+that was frozen as a whole is not taken for one that hangs. Compiled code can spin without ever releasing the
+GIL, and then that thread does not run either: against this it keeps pushing back a timer of CPU time, whose
+signal is handled in C.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import faulthandler
+import signal
+import sys
+import threading
+import time
+import traceback
+from typing import Final
+
+from balsadb.replica.replica import Replica
+from balsadb.server.observability.event_log import event_log
+from balsadb.server.runtime import failure
+
+EXIT_HUNG: Final = 4
+"""Exit status of a node that the thread has ended. A restart may help."""
+LOOK_SECONDS: Final = 0.25
+STOPPING_HANG_SECONDS: Final = 3.0
+"""After SIGTERM the loop may stand still for this long."""
+STOP_SECONDS_MAX: Final = 25.0
+"""After SIGTERM the node has this long in all; Kubernetes kills it after 30 s."""
+_TIMER_LATER_SECONDS: Final = 2.0
+_STANDARD_ERROR: Final = 2
+
+
+class Watchdog:
+    """That of the process's main thread."""
+
+    def __init__(self, seconds: float) -> None:
+        """The loop may stand still for `seconds`; with 0 for ever, unless the node is to stop."""
+        self._seconds = seconds
+        self._replica: Replica | None = None
+        self._beats = 0
+        self._stopping = False
+        threading.Thread(target=self._run, name="watchdog", daemon=True).start()
+
+    def watch(self, replica: Replica, loop: asyncio.AbstractEventLoop) -> None:
+        """Begin, now that the node has started: that holds the loop for as long as its log is long."""
+        # `faulthandler` writes the stack and calls the handler from before it, which has to end the process:
+        # the default action does not end process 1 of a container.
+        libc = ctypes.CDLL(None)
+        libc.signal(signal.SIGVTALRM, libc._exit)
+        faulthandler.register(signal.SIGVTALRM, _STANDARD_ERROR, all_threads=True, chain=True)
+        self._replica = replica
+        self._beat(loop)
+
+    def stopping(self) -> None:
+        """Note that the node was told to stop. May be called by a signal handler."""
+        self._stopping = True
+
+    def finish(self) -> None:
+        """Note that the loop ends on purpose."""
+        self._replica = None
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+
+    def _beat(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._beats += 1
+        loop.call_later(LOOK_SECONDS, self._beat, loop)
+
+    def _run(self) -> None:
+        seen: object = None
+        still = stopping = 0.0
+        while True:
+            began = time.monotonic()
+            time.sleep(LOOK_SECONDS)
+            passed = min(time.monotonic() - began, 2 * LOOK_SECONDS)
+            replica = self._replica
+            stopping += passed if self._stopping else 0
+            if stopping >= STOP_SECONDS_MAX:
+                _end(f"the node has not stopped {STOP_SECONDS_MAX:.0f} s after it was told to", replica)
+            if replica is None:
+                continue
+            limit = STOPPING_HANG_SECONDS if self._stopping else self._seconds
+            signal.setitimer(signal.ITIMER_VIRTUAL, self._seconds and self._seconds + _TIMER_LATER_SECONDS)
+            progress = self._beats, replica.machine.progress
+            seen, still = progress, still + passed if progress == seen else 0.0
+            if limit and still >= limit:
+                _end(f"the event loop has made no progress for {still:.0f} s", replica)
+
+
+def _end(sentence: str, replica: Replica | None) -> None:
+    with contextlib.suppress(Exception):
+        frame = sys._current_frames()[threading.main_thread().ident or 0]
+        event_log.say(
+            "stopped",
+            "error",
+            status=EXIT_HUNG,
+            message=f"watchdog: {sentence}",
+            index=None if replica is None else replica.running or None,
+            trace="".join(traceback.format_stack(frame)),
+        )
+    failure.leave(EXIT_HUNG)

@@ -1,0 +1,78 @@
+"""Watches how servers deal with the bugs of `bugs.py`, and plays the operator where one is needed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from balsadb.kv.faults import Fault
+from balsadb.raft.quorum import halves_of, is_quorum_of
+from balsadb.raft.types import Configuration, NodeId
+from balsadb.replica.incidents import Disputed, Diverged, Incident
+from balsadb.sim.bugs import PlantedError
+from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.server import Cluster, Server
+
+LOOK_US = 500_000
+
+
+class Repairs:
+    """Those of one run."""
+
+    def __init__(self, world: Cluster) -> None:
+        self._world = world
+        self.counts: Counter[str] = Counter()
+        """Incidents by their kind, and under `operator` how often one was needed."""
+
+    def seen(self, server: Server, incidents: Sequence[Incident]) -> None:
+        """Look at what a server logs. Nothing may go wrong that was not planted."""
+        world = self._world
+        for incident in incidents:
+            self.counts[type(incident).__name__] += 1
+            if isinstance(incident, Fault):
+                what = f"{incident.command} in entry {incident.index} raises\n{incident.traceback}"
+                if incident.error != PlantedError.__name__:
+                    raise SafetyViolation("exceptions", what, servers=(server.id,), index=incident.index)
+                world.note(f"entry {incident.index} raises on server {server.id}", server.id)
+                continue
+            if isinstance(incident, (Diverged, Disputed)) and not world.reference.drifted:
+                raise SafetyViolation("checksums", f"server {server.id}: {incident}", index=incident.index)
+            world.note(f"server {server.id}: {incident}", server.id)
+
+    def operate(self) -> None:
+        """From now on, fix the bug and restart a server that waits at an entry which can't be skipped safely.
+
+        One that waits for another reason is left to fail the run.
+        """
+        world = self._world
+        for server in world.servers.values():
+            if self._needs_operator(server):
+                self.counts["operator"] += 1
+                world.note(f"server {server.id} is restarted without the bug", server.id)
+                server.bugs.fixed = True
+                server.end(power_loss=False)
+        world.scheduler.after(LOOK_US, self.operate)
+
+    def _needs_operator(self, server: Server) -> bool:
+        replica = server.replica
+        if (
+            replica is None
+            or replica.gate.fault is None
+            or replica.repair.donor
+            or not replica.repair.refusal
+        ):
+            return False
+        latest = replica.gate.latest
+        if latest is None or replica.gate.fault.index <= latest.floor:
+            return True
+        members = replica.node.configuration.everyone()
+        return any(one.node not in members or self._world.servers[one.node].broken for one in latest.admitted)
+
+    def is_outvoted(self, configuration: Configuration) -> bool:
+        """Tell whether a member differs from a majority. All must have applied the same entries."""
+        by_checksum: dict[int, list[NodeId]] = {}
+        for node in configuration.everyone():
+            if (replica := self._world.servers[node].replica) is not None:
+                by_checksum.setdefault(replica.machine.checksum, []).append(node)
+        halves = halves_of(configuration)
+        return len(by_checksum) > 1 and any(is_quorum_of(halves, nodes) for nodes in by_checksum.values())
