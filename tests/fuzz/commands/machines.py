@@ -198,6 +198,7 @@ def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> t
         "replies": [_encoded(reply) for reply in outcome.replies],
         "messages": [(message.channel, message.content) for message in messages],
         "bytes written": machine.spent,
+        "checksums": machine.checksum,
     }
     if b"script ended because" not in b"".join(shown["replies"]):  # a step that is refused counts, too
         require(steps <= REQUEST_STEPS_MAX * len(outcome.replies), "bounded scripts", steps)
