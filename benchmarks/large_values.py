@@ -216,7 +216,7 @@ class Phases:
 
     def expire(self) -> None:
         """Give all keys one deadline, and wait until they are gone."""
-        moment = time.time() + 1.2 * self._write_seconds  # a new deadline writes the value again
+        moment = time.time() + 2 * self._write_seconds  # a new deadline writes the value again
         for keys in self._groups():
             replies = self.ask(*((b"PEXPIREAT", key, int(moment * 1000)) for key in keys))
             expect("PEXPIREAT", replies, [1] * len(keys))
