@@ -29,7 +29,7 @@ COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire r
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
 .PHONY: setup setup-all run quick test test-left-out test-crashes test-all test-pythons check docs site sim mutants \
-	programs fuzz dist native test-native bench clean
+	programs suites fuzz dist native test-native bench clean
 
 # What it takes to use BalsaDB. Tools come with the first target that needs them.
 setup: $(READY)
@@ -78,7 +78,7 @@ test-all: check $(TOOLS) $(NATIVE_READY)
 	$(BIN)/python $(PYTEST) -m alone --ignore=tests/mutants
 	$(NATIVE)/bin/python $(PYTEST) -n $(WORKERS) -m 'not alone' $(COMPILED)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
-	$(MAKE) sim mutants programs test-pythons
+	$(MAKE) sim mutants programs suites test-pythons
 
 # `make test` on the newest Python of this machine, and on the oldest with the lowest versions of all libraries.
 test-pythons: $(TOOLS)
@@ -108,6 +108,10 @@ programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)
 	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
+
+# Other projects' own test suites, on a node and on a Redis; prints the tests that differ. NAMES="rq kombu" chooses.
+suites: $(TOOLS)
+	PYTHONPATH=tests $(BIN)/python -m suites $(NAMES)
 
 # Bad input for the state machine and every decoder, SECONDS each (20), or INPUTS each, from SEED on.
 # TARGET="commands peer_frames" chooses, and BUILD=native takes the compiled package.

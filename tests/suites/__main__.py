@@ -1,0 +1,136 @@
+"""Run other projects' own test suites on a Redis and on one BalsaDB node, and print the tests that differ.
+
+    make suites NAMES="rq kombu"
+    make suites NAMES="--again rq"    only the tests that differed the last time
+
+The status is 1 if a test stops the node, or differs without an entry in differences.toml. Suites, logs and
+results are in .venv-suites/NAME. Redis is the redis-server on the PATH; a suite runs once on each version.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from balsadb.testing import LocalCluster
+from installed import find
+from real_redis import real_redis
+from suites.catalogue import SUITES, Suite
+from suites.differences import known_differences, reason_for
+from suites.install import install
+from suites.session import BrokenSuite, Result, run_tests
+
+FOLDER = Path(__file__).resolve().parents[2] / ".venv-suites"
+RETRIES = 2
+"""Many tests depend on timing, so one that fails for no known reason is tried again on a new node."""
+
+
+@contextlib.contextmanager
+def redis_server() -> Iterator[int]:
+    """Run an empty Redis."""
+    with tempfile.TemporaryDirectory() as directory, real_redis(Path(directory)) as port:
+        yield port
+
+
+@contextlib.contextmanager
+def node(log: Path) -> Iterator[int]:
+    """Run an empty node, and add its log to another."""
+    with LocalCluster(nodes=1) as cluster:
+        yield int(cluster.servers[0].rpartition(":")[2])
+        with open(log, "ab") as file:
+            file.write(cluster.nodes[1].log_path.read_bytes())
+
+
+def load(path: Path) -> dict[str, Result]:
+    """Read results; there are none without the file."""
+    kept = json.loads(path.read_text()) if path.exists() else {}
+    return {test: Result(*result) for test, result in kept.items()}
+
+
+def passing_on_redis(suite: Suite, folder: Path, version: str) -> list[str]:
+    """Return the tests that use a Redis and pass."""
+    kept, log = folder / f"redis-{version}.json", folder / "redis.log"
+    if not kept.exists():
+        log.write_text("")
+        kept.write_text(json.dumps(run_tests(suite, folder, redis_server, log), indent=1))
+    tests = [test for test, result in load(kept).items() if result.outcome == "passed" and result.used]
+    if not tests:
+        kept.unlink()
+        raise BrokenSuite(f"{suite.name}: no test passes on Redis; see {log}")
+    return tests
+
+
+def run_on_node(suite: Suite, folder: Path, tests: list[str], again: bool) -> dict[str, Result]:
+    """Return how tests go on a node."""
+    kept, log, node_log = folder / "balsadb.json", folder / "balsadb.log", folder / "node.log"
+    log.write_text("")
+    node_log.write_text("")
+    run = partial(run_tests, suite, folder, partial(node, node_log), log)
+    known = known_differences(suite.name)
+    results = {test: result for test, result in load(kept).items() if again and result.outcome == "passed"}
+    results |= run([test for test in tests if test not in results])
+    for _ in range(RETRIES):
+        failed = [test for test in tests if results[test].outcome == "failed"]
+        unknown = [test for test in failed if reason_for(test, results[test], known) is None]
+        results |= run(unknown)
+        for test in unknown:
+            if results[test].outcome == "passed":
+                print(f"  passed when tried again: {test}")
+    kept.write_text(json.dumps(results, indent=1))
+    return {test: results[test] for test in tests}
+
+
+def report(results: dict[str, Result], known: dict[str, str]) -> int:
+    """Print the tests that do not pass, by reason; return how many have none."""
+    by_reason: dict[str | None, list[str]] = {}
+    for test, result in results.items():
+        if result.outcome != "passed":
+            by_reason.setdefault(reason_for(test, result, known), []).append(test)
+    unknown = by_reason.pop(None, [])
+    for reason, tests in by_reason.items():
+        print(f"  {reason} ({len(tests)})", *tests, sep="\n      ")
+    for test in unknown:
+        outcome, message, _ = results[test]
+        print(f"  {outcome.upper()} {test}\n      {' '.join(message.split())[:200]}")
+    return len(unknown)
+
+
+def main() -> None:
+    """Do what the command line says."""
+    suites = {suite.name: suite for suite in SUITES}
+    parser = argparse.ArgumentParser(description="Run other projects' test suites on a Redis and on a node.")
+    parser.add_argument("--again", action="store_true", help="only the tests that differed the last time")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(suites))
+    options = parser.parse_args()
+    if strange := set(options.names) - set(suites):
+        parser.error(f"no suite {', '.join(sorted(strange))}; there are {', '.join(suites)}")
+    program = find("redis-server") or sys.exit("the suites need redis-server (apt install redis-server)")
+    version = re.findall(r"v=(\S+)", subprocess.check_output([program, "--version"], text=True))[0]
+    unknown = 0
+    for name in options.names or suites:
+        suite, folder = suites[name], FOLDER / name
+        print(f"{name} {suite.version}; logs are in {folder}", flush=True)
+        install(suite, folder)
+        try:
+            results = run_on_node(suite, folder, passing_on_redis(suite, folder, version), options.again)
+        except BrokenSuite as error:
+            sys.exit(str(error))
+        unknown += report(results, known_differences(name))
+        passed = sum(result.outcome == "passed" for result in results.values())
+        print(
+            f"{name}: {len(results)} tests pass on Redis {version}, {passed} of them on BalsaDB", flush=True
+        )
+    print(f"{unknown} unknown differences")
+    sys.exit(unknown and 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,120 @@
+"""The suites: their versions, what they need, and which of their tests want nothing but one Redis."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Suite:
+    """The tests in the sdist of a package."""
+
+    name: str
+    package: str
+    version: str
+    needs: str
+    """Other packages, separated by spaces."""
+    arguments: tuple[str, ...]
+    """For pytest; `{port}` is the server's."""
+    fixed_ports: str = "6379"
+    """Where its source expects a Redis. Connections to these ports go to the server under test."""
+    conftest: str = ""
+    """Added to the end of its tests/conftest.py."""
+
+
+REDIS_PY = "redis==8.2.1"
+
+NOT_SHARDED = """
+# A node says cluster_enabled:1, and these are the tests of one server.
+def _get_info(redis_url, theirs=_get_info):
+    return {**theirs(redis_url), "cluster_enabled": 0}
+"""
+
+DOCKET_WITHOUT_DOCKER = """
+del pytest_runtestloop
+
+@pytest.fixture(scope="session")
+def redis_ports():
+    return (int(os.environ["SUITE_PORT"]),)
+"""
+
+LIMITS_WITHOUT_DOCKER = """
+del docker_services, host_ip_env
+
+@pytest.fixture(scope="session")
+def redis_basic_client():
+    return redis.Redis("127.0.0.1", int(os.environ["SUITE_PORT"]))
+"""
+
+
+def _without(*patterns: str) -> tuple[str, ...]:
+    return tuple(f"--ignore-glob=*/{pattern}" for pattern in patterns)
+
+
+SUITES = (
+    Suite(
+        "redis-py",
+        "redis",
+        "8.2.1",
+        "pytest-asyncio packaging pybreaker numpy xxhash",
+        (
+            "tests",
+            "--redis-url=redis://localhost:{port}/0",
+            "--redis-mod-url=redis://localhost:{port}/0",
+            "-m",
+            "not (onlycluster or redismod or ssl or replica or cp_integration or multidb_integration)",
+            "-k",
+            "not TestSentinelCache",
+            # Other servers than one Redis
+            *_without(
+                "test_cluster*", "test_sentinel*", "test_multidb", "test_scenario", "maint_notifications"
+            ),
+            *_without("test_ssl.py", "test_auth", "test_credentials.py", "test_http*", "test_observability"),
+            # Modules
+            *_without("test_bloom.py", "test_json.py", "test_search*", "test_timeseries.py", "test_vsets.py"),
+        ),
+        conftest=NOT_SHARDED,
+    ),
+    # With redis-py 8.2 a worker that ends may wait a minute for its subscription, on a Redis too.
+    Suite("rq", "rq", "3.1.0", "redis==7.* psutil", ("tests",)),
+    Suite(
+        "pydocket",
+        "pydocket",
+        "0.36.1",
+        f"{REDIS_PY} pytest-asyncio pytest-xdist docker opentelemetry-sdk opentelemetry-exporter-prometheus"
+        " opentelemetry-instrumentation-redis",
+        (
+            "tests",
+            "--import-mode=importlib",
+            *_without("test_*cluster*", "test_running_container.py"),
+            *_without("test_cron*"),  # they read a file that the sdist lacks
+            *_without("cli"),  # they start processes by the hundred
+        ),
+        conftest=DOCKET_WITHOUT_DOCKER,
+    ),
+    Suite(
+        "kombu",
+        "kombu",
+        "5.7.0",
+        REDIS_PY,
+        ("t/integration/test_redis.py", "t/integration/test_redis_brpop_qos.py"),
+    ),
+    Suite(
+        "django-redis",
+        "django-redis",
+        "7.0.0",
+        f"{REDIS_PY} django==5.2.* pytest-mock pytest-xdist lz4 msgpack pyzstd",
+        # A process has the first of the settings only. The others change the encoding, or want other servers.
+        ("tests", "-k", "not sqlite_"),
+    ),
+    Suite(
+        "limits",
+        "limits",
+        "5.8.0",
+        "redis==7.* coredis==5.* pytest-asyncio pytest-lazy-fixtures pytest-mock hiro flaky"
+        " pymemcache pymongo valkey",
+        ("tests", "-m", "redis", "-k", "not uds", *_without("benchmarks")),
+        fixed_ports="7379",
+        conftest=LIMITS_WITHOUT_DOCKER,
+    ),
+)
