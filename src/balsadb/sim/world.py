@@ -115,7 +115,7 @@ class World:
                 AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
             )
         self.repairs = Repairs(self)
-        if self.plan.raises or self.plan.drifts:
+        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:  # those clients remove all keys
             rng = random.Random(f"prober of {seed}")
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
         self._probes: dict[Request, NodeId] = {}
@@ -415,7 +415,7 @@ class World:
     def _acknowledged(self, server: Server) -> None:
         """Check that what a client learns from the state of a server can't be lost any more."""
         assert server.replica is not None
-        self.log_checker.acknowledged(server.replica.machine.applied_index, self._in_force(server.replica))
+        self.log_checker.acknowledged(server.replica.gate.reached, self._in_force(server.replica))
 
     def finished(self, server: Server, request: Request) -> None:
         """Bring an answer to its client."""
@@ -446,7 +446,7 @@ class World:
         in force at a leader that has committed the entry: the next leader may overwrite that one.
         """
         later = [s.replica.node.configuration for s in self.servers.values() if s.replica is not None]
-        later += [led for led, commit in self._led.values() if commit >= replica.machine.applied_index]
+        later += [led for led, commit in self._led.values() if commit >= replica.gate.reached]
         return [replica.configuration, *(c for c in later if c != replica.configuration)]
 
     @property

@@ -86,7 +86,7 @@ class Listeners(Visitor):
             return
         self._count += 1
         client = ClientState(self._count)
-        known = max(server.replica.machine.applied_index, self._loaded[server.id])
+        known = max(server.replica.gate.reached, self._loaded[server.id])
         place = self._book.next_message(known)
         self._listeners[client.id] = Listener(client, server.id, kind, name, known, place)
         self._subscriptions[server.id].subscribe(client, kind, [name])
@@ -120,7 +120,7 @@ class Listeners(Visitor):
     def _check_heard(self, server: ServerView, listener: Listener) -> None:
         assert server.replica is not None
         expected = self._next(listener)
-        if expected is not None and expected[0] <= server.replica.machine.applied_index:
+        if expected is not None and expected[0] <= server.replica.gate.reached:
             raise self._violation(listener, f"has not heard {_show(expected)}")
 
     def _violation(self, listener: Listener, what: str) -> SafetyViolation:
