@@ -7,7 +7,7 @@ import pytest
 from balsadb.errors import StorageError
 from balsadb.kv import execution
 from balsadb.kv.batch import encode_batch
-from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, FRAMES_MAX, EntryFailed, Fault
+from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, FRAMES_MAX, EntryFailed, Fault
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
 from kv.conftest import plain, words
@@ -139,6 +139,9 @@ def test_expiry_that_raises_can_be_skipped_and_due_keys_stay_absent(monkeypatch)
     fault = log.fail("GET lock")
     assert (fault.position, fault.command) == (EXPIRY, "expiry")
     assert log.run("GET lock", skips=(EXPIRY,)) == [None]
+    for _ in range(EXPIRY_PAUSE_MS // 1_000 - 1):
+        assert log.run("GET lock") == [None]
+    assert log.fail("GET lock").position == EXPIRY
 
 
 def test_a_read_that_raises_is_an_error_reply_on_its_node_alone():

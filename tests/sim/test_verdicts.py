@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.expiring_keys import ExpiringKeys
 from balsadb.kv.reply import Refusal
+from balsadb.raft.messages import Append
 from balsadb.replica.appliers import VERDICTS_MAX
 from balsadb.replica.refusals import DIVERGED
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.sim.bugs import DRIFTS, RAISES
+from balsadb.sim.bugs import DRIFTS, RAISES, Bugs, PlantedError
 from sim.lab.cluster import LabCluster
 from tiers import few
 
@@ -106,8 +108,53 @@ def test_a_node_that_was_away_before_holds_up_no_verdict_and_goes_by_it(how):
 def test_a_node_that_gets_no_entries_stands_back():
     with Lab(3) as lab:
         behind, here = lab.followers()
-        lab.network.cut([(lab.leader(), behind)])
+        lab.network.drops = lambda message: isinstance(message, Append) and message.target == behind
         assert undone(lab.answers(lab.send(here, "a:,"), 2_000)[0])
+        lab.network.drops = None
+
+
+def test_a_slow_node_that_the_majority_needs_does_not_stand_back():
+    with Lab(3) as lab:
+        dead, slow = lab.followers()
+        lab.crash(dead)
+        lab.run(100)
+        request = lab.send(lab.leader(), "a:,")
+        lab.replica(slow)._executor.installing = True  # stands for whatever keeps it from applying
+        lab.run(1_500)
+        lab.replica(slow)._executor.installing = False
+        assert undone(lab.answers(request, 300)[0])
+
+
+@pytest.mark.patches
+def test_expiry_that_keeps_raising_is_paused_and_the_cluster_serves(monkeypatch):
+    with Lab(3) as lab, monkeypatch.context() as patch:
+
+        def look(keys, *_):
+            if keys._space is not lab.reference._space:
+                raise PlantedError
+
+        patch.setattr(ExpiringKeys, "_look", look)
+        request = Request(ConnectionOrder(None), RequestKind.WRITE, [b"SET k v PX 50".split()], [], 1, 1)
+        lab.replica(1).submit(request)
+        lab.run(2_000)
+        assert lab.answers(lab.send(2, "a:0,"), 100) == [4]
+        assert lab.value(2, b"k") is None
+        assert lab.replica(1).node.core.rewinds == 1
+        assert lab.last_index(1) < 20
+
+
+@pytest.mark.patches
+def test_verdicts_that_do_not_help_come_to_an_end(monkeypatch):
+    def raises(bugs, batch):
+        if batch.commands[0][1] == RAISES:
+            raise PlantedError
+
+    lab = Lab(3).__enter__()
+    monkeypatch.setattr(Bugs, "drifts", raises)
+    lab.send(1, "a:0,")
+    lab.run(4_000)
+    assert lab.replica(1).node.core.rewinds == VERDICTS_MAX + 3
+    assert lab.answers(lab.send(1, "b:0,"))[0].startswith("CLUSTERDOWN log entry")
 
 
 @pytest.mark.parametrize("failing", ["follower", "leader", "both followers", "leader and follower"])
@@ -244,6 +291,22 @@ def test_without_an_agreeing_majority_nothing_is_replaced():
         assert lab.all_have(b"a:%d," % bad, DRIFTS)
         lab.run(1_000)
         assert [lab.replica(node).repair.dispute for node in lab.servers] == [None] * 3
+
+
+def test_a_copy_of_a_disputed_state_breaks_no_tie():
+    with Lab(3, snapshots=True) as lab:
+        bad, (away, good) = lab.leader(), lab.followers()
+        lab.crash(away)
+        lab.answers(lab.send(good, f"a:{bad},", key=DRIFTS))
+        lab.start_many(bad, 100, 200)
+        lab.run(1_000)
+        lab.restart(away)
+        lab.run(4_000)
+        assert (lab.installs, lab.value(good, DRIFTS)) == (0, b"a:%d," % bad)
+        lab.servers[bad].flags = {"trust_node": good}
+        lab.restart(bad)
+        lab.run(5_000)
+        assert lab.all_have(b"a:%d," % bad, DRIFTS)
 
 
 def test_an_operator_says_whose_state_counts():

@@ -65,6 +65,8 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Of the effects of all entries since feature level 4 (`kv.checksum`)."""
     appliers: bytes = b""
     """The newest appliers as their entry carried them (`replica.appliers`); empty before the first."""
+    expiry_paused_ms: int = 0
+    """Until which log time nothing that is due is removed, because that has raised (rule S9)."""
 
 
 _DECODER: Final = Decoder(Bookkeeping)

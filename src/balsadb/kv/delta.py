@@ -113,6 +113,8 @@ class DeltaStore(Records):
         """How many are in all of them."""
         self.deadlines = Deadlines(base)
         """Hints at when keys are due."""
+        self.base_reads = 0
+        """How often a command has had to wait for the base."""
         self.catching_up = False
         """See `catch_up`."""
         self.discarded = Discarded(
@@ -218,6 +220,7 @@ class DeltaStore(Records):
         cell = self._headers.cells.get(key)
         if cell is not None:
             return cell
+        self.base_reads += 1
         record = self.base.get(key)
         if record is not None and len(record[0]) > CACHED_BYTES_MAX:
             return self._headers.add(key, record)
@@ -408,6 +411,7 @@ class DeltaStore(Records):
 
         None for the latter when there are no more. Fewer than `count` keys don't mean that there are no more.
         """
+        self.base_reads += 1
         found, upper = ([], None) if self._clears else self.base.slice(start, count)
         keys, layers = dict(found), self._layers()
         for at, layer in enumerate(layers):
@@ -455,7 +459,10 @@ class DeltaStore(Records):
 
     def _fetch(self, key: bytes) -> Cell | None:
         # While memory is complete, a key that is not there needs no note of that.
-        return None if self.complete else self._remember(key, self.base.get(key))
+        if self.complete:
+            return None
+        self.base_reads += 1
+        return self._remember(key, self.base.get(key))
 
     def _remember(self, key: bytes, record: Record | None) -> Cell | None:
         cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)

@@ -284,7 +284,7 @@ def _fitting(argv: list[bytes]) -> Command | Refusal:
 
 def _skips(space: Keyspace, position: int) -> int:
     """Return how many verdicts are about the command at a position."""
-    return space.skips.count(position) + (ALL_COMMANDS in space.skips) if space.skips else 0
+    return space.skips.count(position) + space.skips.count(ALL_COMMANDS) if space.skips else 0
 
 
 def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:

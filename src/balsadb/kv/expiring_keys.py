@@ -81,6 +81,7 @@ class ExpiringKeys:
         collection = space.own_page(name)
         assert isinstance(collection, Collection)
         space.observed.note(name, UNOWNED)
+        space.effects.append((space.database, space.key(name), collection.kind))
         fields = collection.count
         then = Hash(space, collection).take_due(now_ms, FIELDS_EXPIRED_MAX)
         if collection.count < fields:

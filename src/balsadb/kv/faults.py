@@ -12,6 +12,8 @@ EXPIRY: Final = 2**32 + 1
 """In the place of a command's position: the removal of what is due, with which each entry begins."""
 ALL_COMMANDS: Final = 2**32 + 2
 """In the place of a command's position: every command of the entry."""
+EXPIRY_PAUSE_MS: Final = 60_000
+"""After a verdict about it nothing is removed for so long, since the next entry would raise as well."""
 FRAMES_MAX: Final = 24
 """Frames that are kept of a traceback: the innermost ones."""
 
@@ -29,8 +31,13 @@ class Fault:
         self.command = command
         """Its name."""
         self.error = "" if error is None else type(error).__name__
-        """The class of the exception; empty for an entry that an operator has forbidden to run."""
+        """The class of the exception; empty when `is_forced`."""
         self.traceback = "" if error is None else _traceback(error)
+
+    @property
+    def is_forced(self) -> bool:
+        """Tell whether nothing has raised, but an operator has forbidden the entry to run."""
+        return not self.error
 
 
 class EntryFailed(Exception):

@@ -35,7 +35,7 @@ from balsadb.kv.execution import (
     takes_long,
 )
 from balsadb.kv.expiring_keys import ExpiringKeys
-from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, EntryFailed, Fault
+from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
 from balsadb.kv.features import ROBUST, TYPES
 from balsadb.kv.history import Change, History
 from balsadb.kv.keyspace import Keyspace
@@ -141,6 +141,7 @@ class StateMachine:
         """Who may apply entries, as the newest entry about that carried it (`replica.appliers`)."""
         self.checksum = 0
         """Of the effects of all entries since feature level 4 (rule S10)."""
+        self._expiry_paused_ms = 0
         self._records_seen = 0
         self.alarms = 0
         """Malformed payloads met. Not part of the state: it counts what this process saw."""
@@ -156,8 +157,9 @@ class StateMachine:
         self.users = Users()
         """By whom clients are let in. A rollback does not take them back."""
         self._space.users = self._users = self.users
-        self._users_index = 0
-        """After a rollback: from which entry on `users` are those of the state again."""
+        self._history = self._space.history
+        self._replayed_index = 0
+        """After a rollback: up to which entry the replay has users and a history of its own."""
         self._written = self._bookkeeping()
         """That of the state in the base."""
         if bookkeeping is not None and base is not None:
@@ -168,28 +170,32 @@ class StateMachine:
 
         `sessions` are those of the base (`load_sessions`), if the caller has read them before.
         """
-        self._space.users = self._users = self.users
-        self._users_index = 0
+        self._use_own()
         self._load(base, bookkeeping, sessions)
 
     def roll_back(self) -> None:
         """Go back to the newest written checkpoint, after `EntryFailed`. No other may be waiting."""
-        self._users_index = max(self._users_index, self.applied_index)
+        self._replayed_index = max(self._replayed_index, self.applied_index)
         self._space.users = self._users = Users()
+        self._space.history = History()
         self._load(self.store.base, self._written, None)
-        self._show_users()
+        self._end_replay()
 
-    def _show_users(self) -> None:
-        if self.applied_index >= self._users_index:
+    def _end_replay(self) -> None:
+        if self.applied_index >= self._replayed_index:
             self.users.load(self._users.data)
-            self._space.users = self._users = self.users
-            self._space.recover()
-            self._users_index = 0
+            self._use_own()
+
+    def _use_own(self) -> None:
+        self._space.users = self._users = self.users
+        self._space.history, self._replayed_index = self._history, 0
+        self._space.recover()
 
     def _load(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> None:
         self._written = bookkeeping
         self.store.restore(base, bookkeeping.keys)
         self.appliers, self.checksum = bookkeeping.appliers, bookkeeping.checksum
+        self._expiry_paused_ms = bookkeeping.expiry_paused_ms
         self.applied_index = bookkeeping.index
         self.applied_term = bookkeeping.term
         self.log_time_ms = bookkeeping.log_time_ms
@@ -247,6 +253,7 @@ class StateMachine:
             kinds=tuple(databases.kinds) if level else (),
             checksum=self.checksum,
             appliers=self.appliers,
+            expiry_paused_ms=self._expiry_paused_ms,
         )
 
     @property
@@ -319,8 +326,8 @@ class StateMachine:
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """Changes with each command of the log, and with each record of a digest, which may take minutes."""
-        return self.applied_index, self._space.position, self._records_seen
+        """Changes with each command of the log, and with each record that one of them takes long to read."""
+        return self.applied_index, self._space.position, self._records_seen + self.store.base_reads
 
     def count_types(self) -> list[Share]:
         """Count keys, elements and bytes by database and type, by a look at every record."""
@@ -400,8 +407,8 @@ class StateMachine:
                 self._digests.fulfil(self.applied_index, self.digest())
         except Exception as error:
             raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
-        if self._users_index:
-            self._show_users()
+        if self._replayed_index:
+            self._end_replay()
 
     @property
     def spent(self) -> int:
@@ -453,7 +460,8 @@ class StateMachine:
     @property
     def next_deadline_ms(self) -> int | None:
         """When the next thing is due by log time, or a moment before that; None for never (rule S6)."""
-        return expiry.next_deadline_ms(self._expiring)
+        deadline_ms = expiry.next_deadline_ms(self._expiring)
+        return None if deadline_ms is None else max(deadline_ms, self._expiry_paused_ms)
 
     def cold_deadlines(self, time_ms: int) -> bytes | None:
         """Return from where on hints must be read from the disk before an entry of a time may run.
@@ -561,7 +569,9 @@ class StateMachine:
             self.applied_term = term
             self._space.index, self._space.position = index, 0
             # The one place where time removes anything: before the entry's own commands, whatever its kind.
-            if expires:
+            if not expires:
+                self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
+            elif self.log_time_ms >= self._expiry_paused_ms:
                 expiry.expire(self._expiring, index, self.log_time_ms)
         except Exception as error:
             raise self._failed(error, EXPIRY, "expiry") from error
@@ -633,7 +643,7 @@ class StateMachine:
             state = databases.plain(), databases.births, self.ahead_ms, self._space.scripts.plain()
             header = (*header, self.level, *state, *self._space.libraries.kept)
         if self.checksum or self.appliers:
-            header = (*header, self.checksum, self.appliers)
+            header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)
         if self.events:
             header = (*header, self.events)
         items = chain(_plain_records(self._all_records()), self.sessions.sorted_items())

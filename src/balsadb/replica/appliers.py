@@ -116,7 +116,7 @@ def revise(
     if may_force:
         floor, admitted, positions = index, [], (EXPIRY, ALL_COMMANDS)
     elif failed > floor and not admitted:
-        positions = (_position(waiting),)
+        positions = _what_to_skip(waiting)
     elif failed > floor:
         return Appliers(floor, tuple(admitted))  # one more process would be one more to wait for
     known = {one.node for one in admitted}
@@ -128,9 +128,12 @@ def revise(
     return Appliers(floor, tuple(admitted), failed if positions else 0, positions)
 
 
-def _position(waiting: list[ApplyReport]) -> int:
-    """Return what to skip of an entry: where most nodes have failed."""
-    if waiting[0].verdicts == VERDICTS_MAX:
-        return ALL_COMMANDS
+def _what_to_skip(waiting: list[ApplyReport]) -> tuple[int, ...]:
+    """Return where most nodes have failed; after many verdicts more, and nothing when nothing has helped."""
+    verdicts = waiting[0].verdicts
+    if verdicts == VERDICTS_MAX:
+        return (ALL_COMMANDS,)
+    if verdicts > VERDICTS_MAX:
+        return (EXPIRY, ALL_COMMANDS) if verdicts == VERDICTS_MAX + 1 else ()
     counts = Counter(report.position for report in waiting)
-    return max(counts, key=lambda position: (counts[position], position))
+    return (max(counts, key=lambda position: (counts[position], position)),)

@@ -101,6 +101,15 @@ class Checksums:
                 return agreeing
         return []
 
+    def is_backed(self, me: NodeId, halves: Halves) -> bool:
+        """Tell whether no node differs from this one, or a majority agrees with it where one does."""
+        for index in self.differing().values():
+            checksum = self.own.at(index)
+            agreeing = [one for one, other in self._others.items() if other.at(index) == checksum]
+            if not is_quorum_of(halves, [me, *agreeing]):
+                return False
+        return True
+
     def first_difference(self, node: NodeId) -> Index:
         """Return the oldest entry after which a differing node is known to differ."""
         own, other = self.own, self._others[node]

@@ -210,13 +210,13 @@ class Executor:
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
         """Apply an entry of which clients have heard before the rollback."""
         machine, observed = self._machine, self._observed
-        published, stopwatch, observed.stopwatch = len(observed.messages), observed.stopwatch, None
+        published, expired = len(observed.messages), observed.expired
+        stopwatch, observed.stopwatch = observed.stopwatch, None
         try:
             apply_entry(machine, entry, skips)
         finally:
             observed.stopwatch = stopwatch
-        if observed.following and (observed.changes or observed.uprooted):
-            machine.keep_changes()
+        observed.expired = expired
         self.spent_bytes += machine.spent if entry.kind is _COMMANDS else 0
         self._forget_observed(published)
         if not self._gate.replaying and entry.index - self._checkpoints.durable_index > REPLAYED_MAX:

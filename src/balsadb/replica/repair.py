@@ -33,7 +33,7 @@ from balsadb.replica.reports import Reports
 URGENT_TICKS: Final = 5
 """Between two reports while this process may not apply entries."""
 STAND_BACK_MS: Final = 1_000
-"""A node that has not got to an entry at which others have failed so long ago lets the verdict pass
+"""A node that has not got to an entry at which a majority has failed so long ago lets the verdict pass
 without it."""
 DISPUTE_MS: Final = 3_000
 """A difference that lasts longer has no majority: a node that is outvoted says so sooner."""
@@ -69,6 +69,8 @@ class Repair:
         """A difference that no majority decides."""
         self.applied_elsewhere: Index = 0
         """The last entry that another process has applied, as far as is known."""
+        self.held_snapshots: dict[NodeId, Index] = {}
+        """Followers that wait for one until this leader's state is beyond doubt."""
         self._agreeing: list[NodeId] = []
         """The nodes from which this one has diverged."""
         self._leader = NO_NODE
@@ -77,7 +79,7 @@ class Repair:
         self._failure: tuple[Fault | None, int] = None, 0
         self._awaited: tuple[Index, int] = 0, 0
         self._difference_ms = -1
-        """Since when this node has its fault, others wait at an entry, and another node differs."""
+        """Since when this node has its fault, a majority waits at an entry, and another node differs."""
 
     def tick(self) -> None:
         """Let one tick pass."""
@@ -102,7 +104,7 @@ class Repair:
             self._choose_donor(effects, others)
         self._find_refusal(effects, now_ms)
         self._donate(effects, others)
-        self._stand_back(max([0, *[report.failed for report in others.values()]]), now_ms)
+        self._stand_back(majority_failed(others, node.core.halves), now_ms)
         if node.role is Role.LEADER:
             self._revise_appliers({**others, node.id: self.reports.own(self.donor)})
             if self.donor and not node.transfer_leadership(self.donor):  # only a follower installs a snapshot
@@ -174,11 +176,31 @@ class Repair:
 
     # ---------------------------------------------------------------- the other nodes
 
+    @property
+    def may_send_snapshots(self) -> bool:
+        """Tell whether this node's state is beyond doubt. A copy of it would count as a vote for it."""
+        return not self._gate.diverged and self._checksums.is_backed(self._node.id, self._node.core.halves)
+
+    def send_snapshot(self, follower: NodeId, least: Index, effects: Effects) -> None:
+        """As leader, have a follower sent a snapshot as of `least` or later, once that is allowed."""
+        if not self.may_send_snapshots:
+            self.held_snapshots[follower] = least
+        elif self._checkpoints.durable_index >= least:
+            effects.snapshots.append((follower, least))
+        else:
+            self._checkpoints.wanted = True  # it will ask again
+
     def _donate(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
         """Send a snapshot to the nodes that ask this one."""
+        may_send = self.may_send_snapshots
+        if self._node.role is not Role.LEADER:
+            self.held_snapshots.clear()
+        while may_send and self.held_snapshots:
+            self.send_snapshot(*self.held_snapshots.popitem(), effects)
         for one, report in others.items():
             least = max(report.reached, report.failed)
-            if report.donor == self._node.id and not self._gate.diverged:
+            # One that has diverged has chosen this one, by a majority or by an operator's word.
+            if report.donor == self._node.id and (may_send or (report.diverged and not self._gate.diverged)):
                 if self._checkpoints.durable_index >= least:
                     effects.snapshots.append((one, least))
                 elif self._machine.applied_index >= least and not self._machine.store.checkpoints:
@@ -188,10 +210,7 @@ class Repair:
         """Keep no verdict waiting while this node is far behind, or is being sent a snapshot."""
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms
-        if (
-            failed > max(self._gate.reached, self.applied_elsewhere)
-            and now_ms - self._awaited[1] >= STAND_BACK_MS
-        ):
+        if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
             latest = self._gate.latest
             if latest is not None and failed > latest.floor:
                 self._gate.stand_back()

@@ -615,12 +615,7 @@ class Replica:
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
-            if self.gate.diverged:
-                self.node.snapshot_ended(follower, 0)  # the next leader will send one
-            elif self._checkpoints.durable_index >= least:
-                effects.snapshots.append((follower, least))
-            else:
-                self._checkpoints.wanted = True  # it will ask again
+            self.repair.send_snapshot(follower, least, effects)
         for response in ready.answers:
             outcome = self._changes.answered(response, self.now_ms)
             if outcome is not None:

@@ -103,7 +103,7 @@ class Reports:
             failed=0 if fault is None else fault.index,
             position=0 if fault is None else fault.position,
             verdicts=0 if fault is None else gate.verdicts,
-            forced=fault is not None and not fault.error,
+            forced=fault is not None and fault.is_forced,
             diverged=gate.diverged > 0,
             donor=donor,
             checksums=checksums,

@@ -119,11 +119,6 @@ class WatchedMachine(StateMachine):
         super().restore(base, bookkeeping, sessions)
         self.restored_index = bookkeeping.index
 
-    def roll_back(self) -> None:
-        """Go back to the newest checkpoint."""
-        super().roll_back()
-        self.restored_index = self.applied_index
-
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
         """Run the commands. One that raises does so when all have made their changes, the worst moment."""
         outcome, space = super()._run(payload, reads, batch), self._space
@@ -178,9 +173,9 @@ class WatchedMachine(StateMachine):
     ) -> None:
         """Report and apply."""
         self._watch(index, term, appliers)
+        super().apply_empty(index, term, time_ms, appliers, skips)
         if self._is_first(index):
             self._reference.apply_empty(index, term, time_ms, appliers, skips)
-        super().apply_empty(index, term, time_ms, appliers, skips)
 
     def apply_membership(
         self,
@@ -194,6 +189,6 @@ class WatchedMachine(StateMachine):
     ) -> None:
         """Report and apply."""
         self._watch(index, term, payload)
+        super().apply_membership(index, term, time_ms, members, removed, payload, skips)
         if self._is_first(index):
             self._reference.apply_membership(index, term, time_ms, members, removed, payload, skips)
-        super().apply_membership(index, term, time_ms, members, removed, payload, skips)

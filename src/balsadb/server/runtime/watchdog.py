@@ -1,9 +1,10 @@
 """Ends a node that hangs, so that its supervisor restarts it.
 
 A thread looks whether the event loop still runs. It counts its own wake-ups and not the time, so a process
-that was frozen as a whole is not taken for one that hangs. Compiled code can spin without ever releasing the
-GIL, and then that thread does not run either: against this it keeps pushing back a timer of CPU time, whose
-signal is handled in C.
+that was frozen as a whole is not taken for one that hangs; and while the loop computes it counts CPU time, so
+neither is a long command on a busy machine. Compiled code can spin without ever releasing the GIL, and then
+that thread does not run either: against this it keeps pushing back a timer of CPU time, whose signal is
+handled in C.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ STOPPING_HANG_SECONDS: Final = 3.0
 """After SIGTERM the loop may stand still for this long."""
 STOP_SECONDS_MAX: Final = 25.0
 """After SIGTERM the node has this long in all; Kubernetes kills it after 30 s."""
+_COMPUTING_SHARE: Final = 0.05
 _TIMER_LATER_SECONDS: Final = 2.0
 _STANDARD_ERROR: Final = 2
 
@@ -72,7 +74,7 @@ class Watchdog:
         seen: object = None
         still = stopping = 0.0
         while True:
-            began = time.monotonic()
+            began, computed = time.monotonic(), _loop_cpu_seconds()
             time.sleep(LOOK_SECONDS)
             passed = min(time.monotonic() - began, 2 * LOOK_SECONDS)
             replica = self._replica
@@ -81,12 +83,21 @@ class Watchdog:
                 _end(f"the node has not stopped {STOP_SECONDS_MAX:.0f} s after it was told to", replica)
             if replica is None:
                 continue
+            computed = _loop_cpu_seconds() - computed
+            if computed >= passed * _COMPUTING_SHARE and not self._stopping:
+                passed = min(passed, computed)
             limit = STOPPING_HANG_SECONDS if self._stopping else self._seconds
             signal.setitimer(signal.ITIMER_VIRTUAL, self._seconds and self._seconds + _TIMER_LATER_SECONDS)
             progress = self._beats, replica.machine.progress
             seen, still = progress, still + passed if progress == seen else 0.0
             if limit and still >= limit:
                 _end(f"the event loop has made no progress for {still:.0f} s", replica)
+
+
+def _loop_cpu_seconds() -> float:
+    if sys.platform != "linux":
+        return time.process_time()
+    return time.clock_gettime(time.pthread_getcpuclockid(threading.main_thread().ident or 0))
 
 
 def _end(sentence: str, replica: Replica | None) -> None:
