@@ -7,6 +7,7 @@ import pytest
 from balsadb.errors import StorageError
 from balsadb.kv import execution
 from balsadb.kv.batch import encode_batch
+from balsadb.kv.commands import scripting
 from balsadb.kv.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, FRAMES_MAX, EntryFailed, Fault
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
@@ -171,3 +172,18 @@ def test_a_failing_disk_is_no_fault_of_a_command(monkeypatch):
         log.machine.read(words("STRLEN a"))
     with pytest.raises(StorageError):
         log.run("GETDEL a")
+
+
+@pytest.mark.parametrize(
+    "command", ["ONCE n-2-0 2 1 ONCE n-2-0 1 1 LINDEX list 100", "EVAL redis.call('GETDEL','list') 1 list"]
+)
+def test_trying_a_command_to_find_its_pages_changes_nothing_and_never_raises(command, monkeypatch):
+    monkeypatch.setitem(scripting.DIRECT, b"GETDEL", None)
+    log = Log()
+    log.run("SESSION OPEN n 60000", "RPUSH list" + " x" * 200)
+    log.checkpoint()
+    machine = StateMachine([1], log.base, log.machine.freeze().bookkeeping)
+    machine.read(words("LLEN list"))
+    before = machine.digest()
+    machine.cold_keys(encode_batch(1, 1, 3, [words(command)]))
+    assert machine.digest() == before

@@ -192,6 +192,8 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
     command = lookup(argv[0]) if argv else None
     if command is None or command.handler is None or not command.check_arity(len(argv)):
         return None
+    if b"no_multi" in command.flags:
+        return None  # such as a ONCE in a ONCE: no overlay takes what it does to sessions (rule S4)
     inner = space.within(_Resident(space.store))
     if command.group == b"scripting":  # what is tried out here may not run in its entry (rule S4)
         inner.scripts = space.scripts.for_trial()
