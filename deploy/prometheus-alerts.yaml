@@ -140,6 +140,35 @@ groups:
           summary: "{{ $labels.instance }} skipped {{ $value }} malformed entries of the log"
           description: "This must never happen: a node of another version, or a bug. Compare the nodes with balsadb digest and report it."
 
+      - alert: BalsadbCommandFailed
+        expr: increase(balsadb_failed_commands_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A command has raised an exception on {{ $labels.instance }}"
+          description: "A bug, or too little memory. The cluster skips the command or repairs the node by itself. balsadb doctor and the log have the entry and the traceback; report it."
+
+      - alert: BalsadbStuckAtEntry
+        expr: balsadb_stuck_index > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} can't get past a log entry that has failed"
+          description: "It serves no client. balsadb doctor says whether it waits for a snapshot, a silent node or an operator, and what to do."
+
+      - alert: BalsadbNodeDiverged
+        expr: balsadb_diverged_index > 0 or increase(balsadb_divergences_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has diverged from the majority"
+          description: "It takes a snapshot by itself and keeps its old state in group-0/diverged/. Clients may have got wrong answers from it for a moment. Check the machine's memory, and report it."
+
+      - alert: BalsadbStatesDiffer
+        expr: balsadb_disputed_index > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} differs from other nodes, and no majority agrees"
+          description: "All go on serving, with different answers. Start the nodes that are down; otherwise choose one with --trust-node. balsadb doctor says more."
+
       - alert: BalsadbStateErrors
         expr: balsadb_rocksdb_background_errors > 0
         labels: {severity: critical}

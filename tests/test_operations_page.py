@@ -71,7 +71,7 @@ def events_said() -> set[str]:
     """Return the first argument of everything that is said to the event log."""
     trees = [ast.parse(path.read_text()) for path in (SOURCE / "server").rglob("*.py")]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]
-    said = [call for call in calls if getattr(call.func, "attr", "") in ("say", "_say")]
+    said = [call for call in calls if getattr(call.func, "attr", "") in ("say", "say_always", "_say")]
     return {str(call.args[0].value) for call in said if isinstance(call.args[0], ast.Constant)}
 
 

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from balsadb.cli.diagnosis import (
     LAG_MAX,
     LEADER_CHANGES_MAX,
+    MANUAL,
+    RECENT_MS,
     SILENT_MS_MAX,
     SYNC_SLOW_US,
     SYNC_UNFIT_US,
@@ -264,3 +268,63 @@ def test_the_worst_comes_first():
 def test_a_server_that_tells_less_is_not_judged_by_what_it_does_not_tell():
     bare = Answer("db1:7001", {"id": 1, "role": "leader", "leader": 1, "term": 1, "voters": [1, 2, 3]})
     assert diagnose([bare, well(2), well(3)]) == []
+
+
+def stuck(node: int, waits_for: str, *awaited: int) -> Answer:
+    facts = {"stuck_index": 77, "waits_for": waits_for, "awaited_nodes": list(awaited)}
+    return well(node, ready=0, unready="log entry 77 has failed on this node", applied_index=76, **facts)
+
+
+@pytest.mark.parametrize(
+    ("waits", "why", "step", "may_skip"),
+    [
+        (["operator"], "an operator has to decide", "first restart one node with the cause removed", True),
+        (["reports", 4], "no report has come from node 4", "Bring node 4 back", True),
+        (["skip-entry"], "has not agreed to skip it", "to all nodes", True),
+        (["snapshot"], "another node has applied it", "Don't skip the entry", False),
+        (["verdict"], "no verdict yet", "Ask again", False),
+        (["what a later version waits for"], "no verdict yet", "Ask again", False),
+    ],
+)
+def test_nodes_that_are_stuck_at_an_entry_are_told_the_next_step(waits, why, step, may_skip):
+    finding = only(diagnose([stuck(node, *waits) for node in (1, 2, 3)]), Severity.BROKEN)
+    assert finding.problem.startswith("nodes 1, 2, 3 can't get past log entry 77: ")
+    assert why in finding.problem
+    assert step in finding.remedy
+    assert ("--skip-entry 77" in finding.remedy) is may_skip
+
+
+def test_one_node_that_is_stuck_does_not_break_the_cluster():
+    finding = only(diagnose([well(1), well(2), stuck(3, "snapshot", 2)]), Severity.WARNING)
+    assert "node 3 can't get past log entry 77: a snapshot of node 2" in finding.problem
+
+
+@pytest.mark.parametrize(("age_ms", "severity"), [(2_000, Severity.WARNING), (RECENT_MS, Severity.NOTE)])
+def test_a_failed_command_and_a_repair_are_warnings_for_a_while(age_ms, severity):
+    failed = {"failed_commands": 3, "failure_index": 77, "failure_command": "APPEND"}
+    failed |= {"failure_error": "KeyError", "failure_age_ms": age_ms, "failure_trace": "Traceback"}
+    finding = only(diagnose([well(1, **failed), well(2, **failed), well(3)]), severity)
+    assert "on nodes 1, 2: APPEND in log entry 77 raised KeyError" in finding.problem
+    assert "the last of 3 failures" in finding.problem
+    assert finding.trace == "Traceback"
+    repaired = well(3, repairs=1, repair_age_ms=age_ms, repair_diverged_index=77)
+    assert "diverged at log entry 77" in only(diagnose([well(1), well(2), repaired]), severity).problem
+
+
+def test_a_node_that_has_diverged_is_named_once():
+    diverged = well(3, ready=0, diverged_index=77, waits_for="snapshot", applied_index=80)
+    finding = only(diagnose([well(1), well(2), diverged]), Severity.WARNING)
+    assert "node 3 has diverged from the majority at log entry 77" in finding.problem
+
+
+def test_states_that_differ_without_a_majority_need_a_choice():
+    answers = [well(n, disputed_index=76 + n, disputed_nodes=sorted({1, 2, 3} - {n})) for n in (1, 2, 3)]
+    finding = only(diagnose(answers), Severity.BROKEN)
+    assert "since log entry 77, and no majority agrees (node 1 from nodes 2, 3; " in finding.problem
+    assert "--trust-node" in finding.remedy
+
+
+def test_the_advice_for_nodes_that_end_again_names_a_section_of_the_manual():
+    page, section = MANUAL.split(", ", 1)
+    assert f"\n## {section[1:-1]}\n" in (Path(__file__).parents[2] / page).read_text()
+    assert MANUAL in only(diagnose([silent(1), silent(2), silent(3)]), Severity.BROKEN).remedy

@@ -16,7 +16,9 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.features import TYPES
-from balsadb.raft.types import HardState
+from balsadb.raft.entry import encode_entry
+from balsadb.raft.types import EntryKind, HardState
+from balsadb.replica.appliers import Appliers, encode_appliers
 from balsadb.storage.backup import write_backup
 from balsadb.storage.state import StateStore
 
@@ -287,6 +289,25 @@ def test_inspect_shows_identity_log_and_state(run, node):
         "Nothing here keeps the node from starting.",
     ):
         assert part in out
+
+
+def test_inspect_names_verdicts_entries_and_diverged_states_but_no_keys_or_values(run, node):
+    verdict = encode_appliers(Appliers(2, skipped=3, positions=(0,)))
+    node.write(encode_entry(1, 4, 1004, EntryKind.NOOP, verdict))
+    (node.path / "group-0/diverged/2").mkdir(parents=True)
+    status, out, _ = run("inspect", node.path)
+    assert status == 0
+    assert "  verdict in entry 4: skip position 0 of entry 3\n" in out
+    assert ":\n    entry 3: SET\n    entry 4: appliers\n" in out
+    assert f"does not need them\n  {node.path}/group-0/diverged/2\n" in out
+    as_json = run("inspect", node.path, "--json")[1]
+    assert json.loads(as_json)["log"]["tail"][0] == {"index": 3, "kind": "commands", "commands": {"SET": 1}}
+    assert not [word for word in ("DAMAGE", "left over", "user:2", "nobody") if word in out + as_json]
+
+
+def test_inspect_names_no_more_entries_than_a_person_reads(run, node):
+    node.write(*[command(index, 1, b"INCR", b"n") for index in range(4, 201)])
+    assert "    entry 102: INCR\n    and entries 103..200\n" in run("inspect", node.path)[1]
 
 
 def test_inspect_ends_with_one_when_the_node_would_not_start(run, node):

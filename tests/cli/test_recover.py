@@ -10,7 +10,9 @@ from state_kit import CLUSTER, NodeDirectory, command, fingerprint, membership
 
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
+from balsadb.kv.faults import EntryFailed, Fault
 from balsadb.raft.types import HardState
+from balsadb.storage import view
 from balsadb.storage.files import OsFiles
 from balsadb.storage.inspect import inspect
 
@@ -81,6 +83,29 @@ def test_the_report_says_which_log_is_the_safest_and_what_may_be_lost_and_change
         f"  balsadb recover {two[0].path} {two[1].path} --confirm {WORD_OF_3}\n",
     ):
         assert sentence in out
+
+
+@pytest.mark.patches
+def test_an_entry_that_raises_is_not_offered_and_not_committed(run, two, monkeypatch):
+    def apply_entry(machine, entry, skips):
+        if entry.index == 4:  # behind the stored commit index
+            raise EntryFailed(Fault(4, 0, "SET", MemoryError("a value")))
+        return real(machine, entry, skips)
+
+    real, place = view.apply_entry, two[1].path
+    with monkeypatch.context() as patch:
+        patch.setattr(view, "apply_entry", apply_entry)
+        out = run("recover", place)[1]
+        assert json.loads(run("recover", place, "--json")[1])["confirm"] == ""
+        status, _, err = run("recover", place, "--confirm", WORD_OF_3)
+    assert status == 1
+    assert "nothing is recovered" in err
+    for text in out, err:
+        assert "SET in log entry 4 raised MemoryError" in text
+        assert f"balsadb restore {place}" in text
+        assert "--confirm" not in text
+        assert "a value" not in text
+    assert run("recover", place, "--confirm", WORD_OF_3)[0] == 0
 
 
 def test_the_report_for_programs(run, two):
@@ -314,6 +339,13 @@ def test_a_majority_that_answers_needs_no_recovery(run):
     assert status == 0
     assert "The longest safe log is that of node 3" in out
     assert "A recovery is not needed: a majority of the voters answers." in out
+
+
+def test_servers_that_are_stuck_at_an_entry_are_sent_to_the_doctor(run):
+    with server(2, 9, 3, stuck_index=8) as two, server(3, 9, 3) as three:
+        out = run("recover", "--servers", f"{two.server},{three.server}")[1]
+        assert "A recovery does not help: a majority of the voters answers, and log entry 8 has failed" in out
+        assert "Log entry 8 has failed" in run("recover", "--servers", two.server)[1]
 
 
 def test_an_empty_directory_under_an_old_id_is_no_survivor_however_long_its_log_is_by_now(run):

@@ -28,6 +28,7 @@ from balsadb.address import parse_address  # noqa: E402
 from balsadb.cli.backup import backup  # noqa: E402
 from balsadb.cli.contact import Contact  # noqa: E402
 from balsadb.client.ask import ask  # noqa: E402
+from balsadb.raft.messages import ApplyReport  # noqa: E402
 from balsadb.server.runtime.node import Node  # noqa: E402
 from balsadb.version import __version__  # noqa: E402
 from balsadb.wire.frame import Refused, Welcome, encode_handshake, encode_messages  # noqa: E402
@@ -87,6 +88,7 @@ QUESTIONS: tuple[tuple[str | int, ...], ...] = (
     ("EVALSHA", hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest(), 1, "elsewhere"),
 )
 """Whose answers must stay."""
+REPORT = ApplyReport(1, 2, 5, boot=3, sequence=7, commit=99, applied=97, failed=98, checksums=b"\1\2\3\4")
 NOT_DATA = {"LOCK", "LOG", "META.tmp", "spare.tmp", "END.tmp"}
 """Made anew by every start: locks, RocksDB's own notes, files in the making."""
 
@@ -189,7 +191,7 @@ def _greetings() -> dict[str, Any]:
         ],
         "messages": [
             {"frame": encode_messages([message]).hex(), "fields": msgspec.to_builtins(message)}
-            for message in MESSAGES
+            for message in (*MESSAGES, REPORT)
         ],
     }
 

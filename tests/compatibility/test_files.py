@@ -15,6 +15,7 @@ from balsadb.address import parse_address
 from balsadb.client.ask import ask
 from balsadb.kv.databases import keys_among
 from balsadb.kv.names import is_patch
+from balsadb.replica.appliers import decode_appliers
 from balsadb.storage.backup import verify_backup
 from balsadb.storage.checkpoint_batch import stored_name
 from balsadb.storage.files import OsFiles
@@ -140,6 +141,13 @@ def test_a_state_with_patches_is_among_them(tmp_path):
         assert any(is_patch(stored_name(key)) for key, _ in state.items())
     finally:
         state.close()
+
+
+def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path):
+    held = inspect(str(unpack(HERE / "level-4", tmp_path))).state.bookkeeping
+    assert (held.version, held.level) == (7, 4)
+    assert held.checksum != 0
+    assert [one.node for one in decode_appliers(held.appliers).admitted] == [1]
 
 
 def test_inspect_finds_nothing_wrong_with_it(fixture, tmp_path):

@@ -146,6 +146,39 @@ def test_what_is_under_way_is_told_in_sentences(shared_cluster, opened):
     expect(doing).to_contain_text("Receiving the state: 512 B of 2.0 KiB.")
 
 
+@pytest.mark.parametrize(
+    ("facts", "level", "sentence"),
+    [
+        (
+            {"stuck_index": 77, "waits_for": "reports", "awaited_nodes": [3]},
+            "bad",
+            "can't get past log entry 77. It may have been applied on node 3",
+        ),
+        ({"stuck_index": 77, "waits_for": "operator"}, "bad", "restart all nodes with --skip-entry 77"),
+        ({"diverged_index": 77}, "bad", "has diverged from the majority at log entry 77"),
+        ({"disputed_index": 77, "disputed_nodes": [2, 3]}, "bad", "from nodes 2, 3 since log entry 77"),
+        ({"repairs": 1, "repair_age_ms": 5, "repair_diverged_index": 77}, "warn", "diverged at log entry 77"),
+        (
+            {
+                "failed_commands": 1,
+                "failure_index": 77,
+                "failure_command": "SET",
+                "failure_error": "KeyError",
+            },
+            "warn",
+            "SET in log entry 77 raised KeyError",
+        ),
+    ],
+)
+def test_failed_commands_and_differing_states_are_in_the_headline(
+    shared_cluster, opened, facts, level, sentence
+):
+    node = shared_cluster.nodes[1]
+    headline = opened(node, events=events_of(status_of(node) | facts)).locator("#headline")
+    expect(headline).to_contain_text(sentence, timeout=SOON_MS)
+    expect(headline).to_have_attribute("data-level", level)
+
+
 def test_a_majority_without_a_leader_elects_one(shared_cluster, opened):
     status = status_of(shared_cluster.nodes[1]) | {"leader": 0}
     page = opened(shared_cluster.nodes[1], events=events_of(status))

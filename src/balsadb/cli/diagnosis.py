@@ -27,6 +27,9 @@ LEADER_CHANGES_MAX: Final = 4
 DISK_FREE_MIN: Final = 0.05
 DISK_FREE_BYTES_MIN: Final = 512 * 1024 * 1024
 LOG_BYTES_MAX: Final = 1 << 30
+RECENT_MS: Final = 600_000
+"""A failed command or a repair is a warning for so long, and then a note."""
+MANUAL: Final = 'docs/operations.md, "A command fails, or a node diverges"'
 
 
 class Severity(IntEnum):
@@ -47,6 +50,8 @@ class Finding:
     severity: Severity
     problem: str
     remedy: str
+    trace: str = ""
+    """The traceback of an exception."""
 
 
 @dataclass
@@ -149,7 +154,10 @@ def diagnose(answers: Sequence[Answer]) -> list[Finding]:
 
 def _no_server_answers(answers: Sequence[Answer]) -> Finding:
     reasons = "; ".join(f"{answer.address}: {answer.error}" for answer in answers)
-    remedy = "Start the servers, or say with --servers where they are."
+    remedy = (
+        "Start the servers, or say with --servers where they are. If they end again, the last lines of their "
+        f"logs say why; if these name a log entry, see {MANUAL}."
+    )
     return Finding(Severity.BROKEN, f"no server answers ({reasons})", remedy)
 
 
@@ -179,7 +187,8 @@ def _leadership(cluster: Cluster) -> Iterator[Finding]:
             Severity.BROKEN,
             f"there is no leader: {cluster.presence}",
             f"Start {_nodes(sorted(cluster.voters - set(cluster.nodes)))}; the log of each says why it "
-            "stopped. If a majority is lost for good: balsadb recover.",
+            f"stopped. If its last lines name a log entry, see {MANUAL}. If a majority is lost for good: "
+            "balsadb recover.",
         )
     elif not named:
         yield Finding(
@@ -248,7 +257,7 @@ def _silent(cluster: Cluster) -> Iterator[Finding]:
 
 def _unready(cluster: Cluster) -> Iterator[Finding]:
     for node, facts in _facts(cluster):
-        if not facts.get("ready", 1) and facts.get("leader"):
+        if not facts.get("ready", 1) and facts.get("leader") and not facts.get("waits_for"):
             reason = facts.get("unready") or "it does not say why"
             yield Finding(
                 Severity.WARNING,
@@ -265,6 +274,111 @@ def _alarms(cluster: Cluster) -> Iterator[Finding]:
                 f"node {node} skipped {facts['alarms']} entries of the log that it could not read",
                 "This must never happen. Compare the nodes by balsadb digest, keep their data, report it.",
             )
+
+
+def _stuck(cluster: Cluster) -> Iterator[Finding]:
+    none_goes_on = all(facts.get("waits_for") for _, facts in _facts(cluster))
+    groups = _alike(cluster, "stuck_index", "waits_for", "awaited_nodes")
+    for (index, waits_for, awaited), nodes in groups.items():
+        why, remedy = _way_on(index, waits_for, awaited)
+        passes = waits_for == "snapshot" and awaited
+        yield Finding(
+            Severity.BROKEN if none_goes_on and not passes else Severity.WARNING,
+            f"{_nodes(nodes)} can't get past log entry {index}: {why}",
+            remedy,
+        )
+
+
+def _way_on(index: int, waits_for: str, awaited: Sequence[int]) -> tuple[str, str]:
+    """Return why nodes wait at a failed entry, and what to do."""
+    skip = f"restart all nodes with --skip-entry {index}, which loses that entry's writes ({MANUAL})."
+    match waits_for:
+        case "snapshot" if awaited:
+            return f"a snapshot of {_nodes(awaited)}, which has applied it, is on its way", "Ask again."
+        case "snapshot":
+            return (
+                "another node has applied it, and sends no snapshot yet",
+                "Start the nodes that don't answer. Don't skip the entry: it may have been acknowledged.",
+            )
+        case "reports":
+            return (
+                f"no report has come from {_nodes(awaited)}, where it may have been applied",
+                f"Bring {_nodes(awaited)} back, and ask again. If that can't be done, {skip}",
+            )
+        case "operator":
+            return (
+                "a process that has ended may have applied it, so an operator has to decide",
+                "It may have been acknowledged, so first restart one node with the cause removed (more "
+                f"memory, a fixed version). Otherwise {skip}",
+            )
+        case "skip-entry":
+            return (
+                "--skip-entry forbids it to run, and the cluster has not agreed to skip it",
+                f"Give --skip-entry {index} to all nodes. If it is the wrong entry, restart without it.",
+            )
+    return (
+        "it has failed, and there is no verdict yet",
+        "That takes a leader and a majority that has got to the entry, and usually a moment. Ask again.",
+    )
+
+
+def _failures(cluster: Cluster) -> Iterator[Finding]:
+    groups = _alike(cluster, "failure_command", "failure_error", "failure_index")
+    for (command, error, index), nodes in groups.items():
+        facts = min((cluster.nodes[node].facts or {} for node in nodes), key=lambda f: f["failure_age_ms"])
+        age_ms, count = facts["failure_age_ms"], facts["failed_commands"]
+        where = f"log entry {index}" if index else "a read"
+        more = f", the last of {count} failures" if count > 1 else ""
+        yield Finding(
+            Severity.WARNING if age_ms < RECENT_MS else Severity.NOTE,
+            f"a command has failed on {_nodes(nodes)}: {command} in {where} raised {error} "
+            f"{_seconds(age_ms)} ago{more}",
+            "Give the node more memory."
+            if error == "MemoryError"
+            else "It is a bug of BalsaDB: report it with this traceback, and avoid the command meanwhile.",
+            facts.get("failure_trace", ""),
+        )
+
+
+def _skips(cluster: Cluster) -> Iterator[Finding]:
+    for (index,), nodes in _alike(cluster, "skipped_index").items():
+        yield Finding(
+            Severity.NOTE,
+            f"commands of log entry {index} were skipped by a verdict, as {_nodes(nodes)} recorded",
+            "All nodes skip the same. The logs have every such entry (event=command-skipped).",
+        )
+
+
+def _differences(cluster: Cluster) -> Iterator[Finding]:
+    for node, facts in _facts(cluster):
+        if facts.get("diverged_index"):
+            yield Finding(
+                Severity.WARNING,
+                f"node {node} has diverged from the majority at log entry {facts['diverged_index']}, and "
+                "refuses clients",
+                "It takes a snapshot from another node by itself, and keeps its old state in "
+                "group-0/diverged/. Report it.",
+            )
+        if facts.get("repairs"):
+            age_ms, index = facts["repair_age_ms"], facts["repair_diverged_index"]
+            cause = f"it had diverged at log entry {index}" if index else "an entry had failed there"
+            yield Finding(
+                Severity.WARNING if age_ms < RECENT_MS else Severity.NOTE,
+                f"node {node} was repaired by a snapshot {_seconds(age_ms)} ago: {cause}",
+                "Its old state is in group-0/diverged/. Check the machine's memory, and report it."
+                if index
+                else "Its log names the command (event=command-failed).",
+            )
+    disputes = [(node, facts) for node, facts in _facts(cluster) if facts.get("disputed_index")]
+    if disputes:
+        index = min(facts["disputed_index"] for _, facts in disputes)
+        pairs = "; ".join(f"node {node} from {_nodes(facts['disputed_nodes'])}" for node, facts in disputes)
+        yield Finding(
+            Severity.BROKEN,
+            f"the states differ since log entry {index}, and no majority agrees ({pairs})",
+            "Start the nodes that don't answer: they may make a majority. Otherwise choose the node whose "
+            f"data is right, and restart the others with --trust-node and its id ({MANUAL}).",
+        )
 
 
 def _copies(cluster: Cluster) -> Iterator[Finding]:
@@ -327,7 +441,7 @@ def _lags(cluster: Cluster) -> Iterator[Finding]:
     newest = max((facts.get("commit_index", 0) for _, facts in _facts(cluster)), default=0)
     for node, facts in _facts(cluster):
         lag = newest - facts.get("applied_index", newest)
-        if lag > LAG_MAX and not facts.get("loading"):
+        if lag > LAG_MAX and not facts.get("loading") and not facts.get("waits_for"):
             yield Finding(
                 Severity.WARNING,
                 f"node {node} is {lag:,} entries behind",
@@ -408,6 +522,10 @@ def _shape(cluster: Cluster) -> Iterator[Finding]:
 RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _leadership,
     _alarms,
+    _stuck,
+    _differences,
+    _failures,
+    _skips,
     _copies,
     _absent,
     _silent,
@@ -426,6 +544,16 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
 
 def _facts(cluster: Cluster) -> list[tuple[int, Mapping[str, Any]]]:
     return [(node, answer.facts) for node, answer in sorted(cluster.nodes.items()) if answer.facts]
+
+
+def _alike(cluster: Cluster, *names: str) -> dict[tuple[Any, ...], list[int]]:
+    """Group the nodes that have the first of these facts by the values of all of them."""
+    groups: dict[tuple[Any, ...], list[int]] = {}
+    for node, facts in _facts(cluster):
+        if facts.get(names[0]):
+            values = (facts.get(name) for name in names)
+            groups.setdefault(tuple(tuple(v) if isinstance(v, list) else v for v in values), []).append(node)
+    return groups
 
 
 def _nodes(ids: Sequence[int]) -> str:

@@ -39,6 +39,8 @@ def _print(cluster: Cluster, findings: Sequence[Finding], worst: Severity) -> No
         if coloured:
             word = f"\x1b[{_COLOURS[finding.severity]}m{word}\x1b[0m"
         print(f"{word}: {printable(finding.problem)}\n  {printable(finding.remedy)}")
+        for line in finding.trace.splitlines():
+            print(f"    {printable(line)}")
     if worst is Severity.NOTE:
         count = len(cluster.nodes)
         who = "the only node" if count == 1 else f"all {count} nodes answer and keep up"
@@ -51,6 +53,7 @@ def _print_json(answers: Sequence[Answer], findings: Sequence[Finding], worst: S
             "verdict": "well" if worst is Severity.NOTE else worst.name.lower(),
             "findings": [
                 {"severity": f.severity.name.lower(), "problem": f.problem, "remedy": f.remedy}
+                | ({"trace": f.trace} if f.trace else {})
                 for f in findings
             ],
             "servers": [

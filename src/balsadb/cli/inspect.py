@@ -20,6 +20,7 @@ from balsadb.kv.databases import keys_among
 from balsadb.kv.machine import StateMachine
 from balsadb.kv.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status
 from balsadb.raft.types import Configuration, Index, Term
+from balsadb.storage.entry_summary import name_position
 from balsadb.storage.inspect import LOOKS, UNCERTAIN, LogReport, Report, Segment, StateReport, at_rest
 from balsadb.storage.inspect import inspect as look
 from balsadb.storage.meta import Meta
@@ -181,6 +182,10 @@ def _lines(report: Report) -> Iterable[str]:
     if report.state is not None:
         yield ""
         yield from _state_lines(report.state)
+    if report.diverged:
+        yield ""
+        yield "states that had diverged and were replaced; the node does not need them"
+        yield from (f"  {path}" for path in report.diverged)
     if report.left_over:
         yield ""
         yield "left over from work that was interrupted or is under way"
@@ -222,6 +227,16 @@ def _log_lines(log: LogReport) -> Iterable[str]:
         yield f"  configuration: {_configuration(log.configuration)}"
     if log.segments:
         yield from _segment_table(log.segments)
+    for verdict in log.verdicts:
+        positions = ",".join(map(name_position, verdict.positions))
+        yield f"  verdict in entry {verdict.index}: skip position {positions} of entry {verdict.skipped}"
+    if log.tail:
+        yield "  behind the stored commit index, perhaps committed and applied:"
+        for entry in log.tail:
+            names = [name if count == 1 else f"{name} ({count})" for name, count in entry.commands.items()]
+            yield f"    entry {entry.index}: {', '.join(names) or entry.kind}"
+        if log.tail[-1].index < log.last_index:
+            yield f"    and {_entries(log.tail[-1].index + 1, log.last_index)}"
 
 
 def _segment_table(segments: Sequence[Segment]) -> Iterable[str]:

@@ -19,28 +19,31 @@ from typing import Final
 
 import msgspec
 
-from balsadb.errors import DataError, LocalFault
+from balsadb.errors import DataError, LocalFault, ProtocolError
 from balsadb.kv.bookkeeping import Bookkeeping
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, HardState, Index, Term
 from balsadb.storage.datadir import check_ours
+from balsadb.storage.entry_summary import EntrySummary, Verdict, summarize, verdict_of
 from balsadb.storage.files import OsFiles
 from balsadb.storage.index import LogIndex
 from balsadb.storage.log_end import LogEnd, check_present, check_reached
 from balsadb.storage.mark import CompactionMark
 from balsadb.storage.meta import META_BYTES_MAX, Meta, decode_meta
 from balsadb.storage.opening import fit
-from balsadb.storage.recovery import RESTORE, Replay
+from balsadb.storage.recovery import REPLACE, RESTORE, Replay
 from balsadb.storage.segments import SegmentName, is_segment
-from balsadb.storage.state import POINTER, POINTER_BYTES_MAX, read_pointer
-from balsadb.storage.view import open_state, read_end, read_file
+from balsadb.storage.state import DIVERGED, POINTER, POINTER_BYTES_MAX, read_pointer
+from balsadb.storage.view import open_state, read_end, read_entries, read_file
 from balsadb.storage.wal import check_header, segment_names
 
 LOOKS: Final = 5
 """How often the directory of a running node is looked at before damage is believed."""
 PAUSE_SECONDS: Final = 0.1
+TAIL_MAX: Final = 100
+"""Entries behind the stored commit index that are named."""
 UNCERTAIN: Final = (
     "A node uses the directory and changes its files while they are read, so this may be none: stop the node "
     "and look again before you do anything about it"
@@ -95,6 +98,9 @@ class LogReport(msgspec.Struct):
     """Behind which entry the log begins."""
     configuration: Configuration | None = None
     """The newest in the log; None when it holds none."""
+    verdicts: list[Verdict] = []
+    tail: list[EntrySummary] = []
+    """The first entries behind the stored commit index and the state. One that stops the node is there."""
 
 
 class StateReport(msgspec.Struct):
@@ -137,6 +143,8 @@ class Report(msgspec.Struct):
     """None when a node would not start."""
     left_over: list[str] = []
     """Files that the next start removes or goes on with."""
+    diverged: list[str] = []
+    """States that were replaced because they differed from the majority's (rule S10)."""
     findings: list[Finding] = []
     certain: bool = True
     """False: a node uses the directory, and what looks damaged may have changed while it was read."""
@@ -211,12 +219,16 @@ class _Inspection:
         os.listdir(directory)  # a directory that is not there is no finding
         self._group = f"{directory}/group-0"
         self.report = report = Report(directory, _holder(f"{directory}/LOCK"), findings=[], left_over=[])
+        self._index = LogIndex()
         report.meta = self._meta(f"{directory}/META")
         recovered = self._log(f"{self._group}/wal")
         state_known = self._state(f"{self._group}/state")
         if recovered is not None and state_known:
             self._fit(recovered)
+            self._name_entries(recovered)
         self._left_overs(directory)
+        kept = f"{self._group}/{DIVERGED}"
+        report.diverged = [f"{kept}/{name}" for name in sorted(OsFiles().list(kept))]
 
     def _damage(self, error: DataError) -> None:
         self.report.findings.append(Finding(True, error.path, error.offset, error.problem, error.remedy))
@@ -270,8 +282,7 @@ class _Inspection:
             return None
         if not names:
             return Recovered()
-        index = LogIndex()
-        replay = Replay(b"" if meta is None else meta.store_id, index)
+        replay = Replay(b"" if meta is None else meta.store_id, self._index)
         try:
             if meta is None:
                 log.segments += [Segment(str(n), os.path.getsize(f"{directory}/{n}")) for n in names]
@@ -320,6 +331,20 @@ class _Inspection:
             if first <= last:
                 segment.first_index, segment.last_index = first, last
                 segment.first_term, segment.last_term = _term(log.terms, first), _term(log.terms, last)
+
+    def _name_entries(self, recovered: Recovered) -> None:
+        log, start, directory = self.report.log, self.report.start, f"{self._group}/wal"
+        if log is None or start is None:
+            return
+        first = max(start.commit + 1, recovered.first_index)
+        last = min(recovered.last_index, first + TAIL_MAX - 1)
+        try:
+            log.verdicts = [found for entry in recovered.appliers if (found := verdict_of(entry))]
+            log.tail = [summarize(entry) for entry in read_entries(directory, self._index, first, last)]
+        except DataError as error:
+            self._damage(error)
+        except (LocalFault, ProtocolError) as error:
+            self._damage(DataError(directory, None, str(error), REPLACE))
 
     # ----------------------------------------------------------------- state
 

@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from balsadb.errors import DataError, LocalFault
-from balsadb.kv.faults import EntryFailed
+from balsadb.kv.faults import EntryFailed, Fault
 from balsadb.kv.machine import StateMachine
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry, payload_of
@@ -35,6 +35,14 @@ from balsadb.storage.wal import check_header, segment_names
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries that are looked up at a time."""
+
+
+class StoredEntryFailed(LocalFault):
+    """An entry of a stopped node's log has raised."""
+
+    def __init__(self, failure: EntryFailed) -> None:
+        super().__init__(f"{failure}\n{failure.fault.traceback}")
+        self.fault: Fault = failure.fault
 
 
 def read_file(path: str, bytes_max: int = -1) -> bytes:
@@ -82,8 +90,11 @@ def open_state(current: Current | None) -> Iterator[StateStore | None]:
 
 
 @contextmanager
-def committed_machine(group: str, meta: Meta, current: Current | None) -> Iterator[StateMachine]:
-    """Yield the state machine as of the last entry that this node knows to be committed.
+def committed_machine(
+    group: str, meta: Meta, current: Current | None, *, whole_log: bool = False
+) -> Iterator[StateMachine]:
+    """Yield the state machine as of the last entry that this node knows to be committed, or with `whole_log`
+    as if all were.
 
     `group` is the directory of the Raft group. Raises DataError when log or state can't be trusted.
     """
@@ -94,7 +105,8 @@ def committed_machine(group: str, meta: Meta, current: Current | None) -> Iterat
         recovered = replay_log(directory, meta.store_id, index)
         machine = StateMachine(first_members(meta, recovered), store, bookkeeping)
         first, skips = machine.applied_index + 1, verdicts_in(recovered.appliers)
-        for entry in read_entries(directory, index, first, recovered.hard_state.commit):
+        last = recovered.last_index if whole_log else recovered.hard_state.commit
+        for entry in read_entries(directory, index, first, last):
             apply_stored(machine, entry, skips)
         yield machine
 
@@ -145,9 +157,9 @@ def read_entries(directory: str, index: LogIndex, first: Index, last: Index) -> 
 def apply_stored(machine: StateMachine, entry: Entry, skips: Mapping[Index, tuple[int, ...]]) -> None:
     """Apply an entry of a stopped node, without what the verdicts in its log say to skip.
 
-    Raises LocalFault when it fails.
+    Raises StoredEntryFailed when it fails.
     """
     try:
         apply_entry(machine, entry, skips.get(entry.index, ()))
     except EntryFailed as failure:
-        raise LocalFault(f"{failure}\n{failure.fault.traceback}") from failure
+        raise StoredEntryFailed(failure) from failure

@@ -10,18 +10,21 @@ import os
 import re
 import secrets
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from balsadb.cli.contact import Contact
+from balsadb.cli.diagnosis import MANUAL
 from balsadb.cli.output import print_json, say, say_columns
 from balsadb.cli.survey import answers_of
-from balsadb.errors import AuthenticationError, UsageError
+from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.storage.files import OsFiles
-from balsadb.storage.inspect import inspect
+from balsadb.storage.inspect import Report, inspect
 from balsadb.storage.sole_voter import make_sole_voter
+from balsadb.storage.state import Current
 from balsadb.storage.survivors import NEVER_ADMITTED, Judgement, Survivor, judge, survivor
+from balsadb.storage.view import StoredEntryFailed, committed_machine
 
 ID_BYTES = 16
 """Of a cluster's id, as of the one that a first leader draws."""
@@ -37,12 +40,16 @@ def from_directories(directories: Sequence[str], confirm: str | None, force: boo
         if not os.path.isdir(directory):
             raise UsageError(f"{directory} is not a directory")
     places = list(dict.fromkeys(os.path.normpath(directory) for directory in directories))
-    judgement = judge([survivor(inspect(place)) for place in places])
+    reports = {place: inspect(place) for place in places}
+    judgement = judge([survivor(report) for report in reports.values()])
     if confirm is None:
         command = shlex.join(["balsadb", "recover", *places, *(["--force"] if force else [])])
-        return _report(judgement, as_json, _next_step(judgement, command, force))
+        return _report(judgement, as_json, lambda: _next_step(judgement, reports, command, force))
     chosen = _confirmed(judgement, confirm, force)
-    new = make_sole_voter(OsFiles(), chosen, judgement.term + 1, secrets.token_bytes(ID_BYTES))
+    try:
+        new = make_sole_voter(OsFiles(), chosen, judgement.term + 1, secrets.token_bytes(ID_BYTES))
+    except StoredEntryFailed as failure:
+        raise LocalFault(f"nothing is recovered: {_raises(chosen, failure)}") from failure
     if as_json:
         facts = {"node": chosen.node, "cluster_id": new.cluster_id.hex(), "removed": list(new.removed)}
         print_json({"recovered": facts})
@@ -65,7 +72,7 @@ def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json:
     """Report on the servers that answer; False: none of them is fit. Nothing is changed over the network."""
     if confirm is not None:
         raise UsageError("--confirm needs the data directory: stop the node, and name its directory")
-    found = []
+    found, stuck = [], 0
     for answer in answers_of(contact, seconds):
         if isinstance(answer.failure, AuthenticationError):
             raise answer.failure
@@ -73,8 +80,9 @@ def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json:
             found.append(Survivor(answer.address, whole=False, unfit=answer.error))
         else:
             found.append(_live(answer.address, answer.facts))
+            stuck = stuck or answer.facts.get("stuck_index", 0)
     judgement = judge(found)
-    return _report(judgement, as_json, _live_step(judgement))
+    return _report(judgement, as_json, lambda: _live_step(judgement, stuck))
 
 
 def _live(place: str, status: Mapping[str, Any]) -> Survivor:
@@ -164,14 +172,40 @@ def _needless(judgement: Judgement) -> str:
     voters = _nodes({*judgement.configuration.voters, *judgement.configuration.outgoing})
     return (
         f"the voters are {voters}, and the logs of a majority are here. Start those nodes: they elect a "
-        "leader, and nothing is lost. Replace the others with balsadb member replace"
+        "leader, and nothing is lost. Replace the others with balsadb member replace. If the nodes stop at "
+        f"one log entry, a recovery does not help: see {MANUAL}"
+    )
+
+
+def _try_log(report: Report) -> None:
+    """Apply all of a log in memory, as a recovery would on the disk. Raises StoredEntryFailed."""
+    assert report.meta is not None
+    current = None if report.state is None else Current(report.state.path, report.state.installed)
+    try:
+        with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
+            pass
+    except (DataError, FileNotFoundError):
+        if report.process is None:  # else its node has moved on from these files
+            raise
+
+
+def _raises(chosen: Survivor, failure: StoredEntryFailed) -> str:
+    return (
+        f"{failure}\n"
+        "A recovery has to apply that entry. If a majority of the nodes still has its data, none is needed: "
+        f"see {MANUAL}. Otherwise run this command again with the cause removed (more memory, a fixed "
+        f"version). Or give up entry {failure.fault.index} and all behind it: "
+        f"{shlex.join(['balsadb', 'restore', chosen.place])} makes a new cluster of what this node is known "
+        "to have applied."
     )
 
 
 # ----------------------------------------------------------------------------------------- the report
 
 
-def _next_step(judgement: Judgement, command: str, force: bool) -> tuple[str, str]:
+def _next_step(
+    judgement: Judgement, reports: Mapping[str, Report], command: str, force: bool
+) -> tuple[str, str]:
     """Return what an operator should do now, and the word for --confirm if there is something to confirm."""
     chosen = judgement.chosen
     if chosen is None:
@@ -180,6 +214,10 @@ def _next_step(judgement: Judgement, command: str, force: bool) -> tuple[str, st
         return f"Node {chosen.node} is the only voter since recovery {former}: start it.", ""
     if judgement.majority and not force:
         return f"A recovery is not needed: {_needless(judgement)}.", ""
+    try:
+        _try_log(reports[chosen.place])
+    except StoredEntryFailed as failure:
+        return f"Nothing has been changed, and this log can't be recovered: {_raises(chosen, failure)}", ""
     word = word_for(chosen)
     lines = [
         "Nothing has been changed, and what comes now can't be undone. The newest backup may be the better "
@@ -191,36 +229,45 @@ def _next_step(judgement: Judgement, command: str, force: bool) -> tuple[str, st
     return "\n".join(lines), word
 
 
-def _live_step(judgement: Judgement) -> tuple[str, str]:
+def _live_step(judgement: Judgement, stuck: int) -> tuple[str, str]:
+    """Return the same for servers; `stuck` is a failed entry at which one of them waits, or 0."""
     chosen = judgement.chosen
     if chosen is None:
         return "None of these servers can carry the cluster on. Restore the newest backup.", ""
+    if stuck and judgement.majority:
+        return (
+            f"A recovery does not help: a majority of the voters answers, and log entry {stuck} has failed. "
+            "balsadb doctor says what to do.",
+            "",
+        )
     if judgement.majority:
         return (
             "A recovery is not needed: a majority of the voters answers. If there is no leader, see whether "
             "they reach each other (balsadb status, and their logs).",
             "",
         )
+    failed = f"Log entry {stuck} has failed, and a recovery has to apply it too: see balsadb doctor first.\n"
     return (
-        f"If the others are lost for ever: stop node {chosen.node} at {chosen.place} and every other server "
-        "of this cluster, and run on the machine of that node, with its --data-dir\n"
+        f"{failed if stuck else ''}If the others are lost for ever: stop node {chosen.node} at "
+        f"{chosen.place} and every other server of this cluster, and run on the machine of that node, with "
+        "its --data-dir\n"
         "  balsadb recover DIR\n"
         "Nothing is ever changed over the network.",
         "",
     )
 
 
-def _report(judgement: Judgement, as_json: bool, step: tuple[str, str]) -> bool:
-    advised, word = step
+def _report(judgement: Judgement, as_json: bool, step: Callable[[], tuple[str, str]]) -> bool:
     if as_json:
-        print_json(_facts(judgement, word))
+        advised, word = step()
+        print_json(_facts(judgement, word) | {"advice": advised})
         return judgement.chosen is not None
     say_columns(_table(judgement.survivors))
     say("")
     for line in [*_unfit(judgement.survivors), *_findings(judgement)]:
         say(line)
     say("")
-    say(advised)
+    say(step()[0])  # last, because it may run an entry that never ends
     return judgement.chosen is not None
 
 

@@ -19,7 +19,9 @@ from balsadb.server.clients.listener import Listener
 from balsadb.server.clients.registry import ClientRegistry
 from balsadb.server.clients.subscriptions import Kind
 from balsadb.server.observability.change_reporter import ChangeReporter
+from balsadb.server.observability.fault_facts import fault_facts
 from balsadb.server.observability.history import History
+from balsadb.server.observability.incidents import Incidents
 from balsadb.server.observability.latency import SYNC
 from balsadb.server.observability.leadership import Leadership
 from balsadb.server.observability.telemetry import Stages
@@ -65,6 +67,7 @@ class Parts(NamedTuple):
     clock: Clock
     addresses: Mapping[NodeId, tuple[str, int]]
     """Where the other members are."""
+    incidents: Incidents
 
 
 class Introspection:
@@ -130,8 +133,13 @@ class Introspection:
         """Return for how long each other member was not known to be there; see `reach.py`."""
         return self.reach.silent_ms(self.parts.clock.monotonic_ms())
 
-    def figures(self) -> dict[str, int | str]:
+    def figures(self) -> Facts:
         """Return what RAFT STATUS shows behind the facts of consensus."""
+        fault = self.parts.incidents.last_fault
+        return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
+
+    def _open_figures(self) -> Facts:
+        """Return those that /status shows too, which needs no log-in."""
         parts, history = self.parts, self.history
         volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
@@ -155,6 +163,7 @@ class Introspection:
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             **self._backups(),
+            **fault_facts(parts.replica, parts.incidents),
         }
 
     def _backups(self) -> dict[str, int | str]:
@@ -210,7 +219,7 @@ class Introspection:
         status = parts.view.status()
         return {
             **node_facts(status),
-            **self.figures(),
+            **self._open_figures(),
             "keys_by_type": status.keys_by_type,
             "members": self._members(status),
             "change": change_facts(status.configuration),

@@ -78,6 +78,7 @@ class NodeCollector(Collector):
         yield from self._raft(status)
         yield from self._members(status)
         yield from self._commands()
+        yield from self._faults()
         yield from self._stages()
         yield from self._sizes(status)
         yield from self._transfers()
@@ -172,6 +173,29 @@ class NodeCollector(Collector):
         for code, number in counts.codes.items():
             replies.add_metric([code.decode()], number)
         yield from (received, failed, replies)
+
+    def _faults(self) -> Iterator[Metric]:
+        incidents, replica = self._introspection.parts.incidents, self._introspection.parts.replica
+        last, stuck, dispute = incidents.last_fault, replica.gate.fault, replica.repair.dispute
+        yield _counter("failed_commands", "Commands that have raised an exception here.", incidents.faults)
+        failure = GaugeMetricFamily(
+            "balsadb_failure_index",
+            "Log entry of the command that has raised last, 0 for a read; with the class of its exception.",
+            labels=["command", "error"],
+        )
+        if last is not None:
+            failure.add_metric([last.command, last.error], last.index)
+        yield failure
+        skipped = incidents.skipped_entries
+        yield _counter("skipped_entries", "Entries applied without a command that has failed.", skipped)
+        index = 0 if stuck is None else stuck.index
+        yield _gauge("stuck_index", "Failed entry at which this node waits, 0 for none.", index)
+        index = replica.gate.diverged
+        yield _gauge("diverged_index", "Entry since which this node differs from the majority, or 0.", index)
+        index = 0 if dispute is None else dispute.index
+        yield _gauge("disputed_index", "Entry since which nodes differ without a majority, or 0.", index)
+        yield _counter("divergences", "Times that this node has diverged.", incidents.divergences)
+        yield _counter("repairs", "Snapshots that replaced a failed or diverged state.", incidents.repairs)
 
     def _stages(self) -> Iterator[Metric]:
         stages, checkpoints = self._introspection.stages, self._introspection.parts.checkpoints

@@ -72,9 +72,9 @@ class Node:
         """Settings of Redis that are kept for CONFIG GET."""
         self.http_address: str | None = None
         """Where its HTTP port is, once that is open."""
-        self.incidents = Incidents()
-        """Commands that have raised, and states that differed."""
         self._clock = Clock()
+        self.incidents = Incidents(self._clock.monotonic_ms)
+        """Commands that have raised, and states that differed."""
         self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
         self._master_watch = MasterWatch()
@@ -241,6 +241,7 @@ class Node:
                 receiver,
                 self._clock,
                 self._book.known,
+                self.incidents,
             )
         )
         self._introspection.leadership.on_leader = self._tell_master
@@ -440,7 +441,7 @@ class Node:
             commands_processed=self._registry.scheduler.commands_processed,
         )
 
-    def figures(self) -> Mapping[str, int | str]:
+    def figures(self) -> Mapping[str, int | str | tuple[int, ...]]:
         """Return how fast, how large and how full the node is."""
         return self._introspection.figures()
 

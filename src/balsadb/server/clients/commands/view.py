@@ -7,7 +7,7 @@ can change without them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
@@ -149,7 +149,7 @@ class NodeView(Protocol):
         """Return the node's present state."""
         ...
 
-    def figures(self) -> Mapping[str, int | str]:
+    def figures(self) -> Mapping[str, Any]:
         """Return how fast, how large and how full the node is, under the names that RAFT STATUS shows."""
         ...
 

@@ -2,7 +2,7 @@
 
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 
-const SILENT_MS = 2000, STALE_MS = 3000, SAMPLES_MAX = 300, WINDOW_MIN = 100;
+const SILENT_MS = 2000, STALE_MS = 3000, SAMPLES_MAX = 300, WINDOW_MIN = 100, RECENT_MS = 600000;
 const SVG = "http://www.w3.org/2000/svg";
 const shown = {};
 function known(part, ...facts) {  // what has not changed stays, with what people have marked in it or hear of it
@@ -36,14 +36,37 @@ function roleOf(status, member) {
   return status.leader !== 0 && reach(status, member).state !== "silent" ? "follower" : "voter";
 }
 
+/** Return what the node says of failed commands and differing states, as [level, sentence]. */
+function faults(status) {
+  const found = [], lately = (age_ms) => age_ms < RECENT_MS ? "warn" : "good";
+  const awaited = status.awaited_nodes.length ? names(status.awaited_nodes) : "";
+  const skip = `restart all nodes with --skip-entry ${status.stuck_index}, which loses that entry's writes`;
+  if (status.stuck_index) found.push([status.waits_for === "snapshot" && awaited ? "warn" : "bad", `This node can't get past log entry ${status.stuck_index}. ` + ({
+    "snapshot": awaited ? `It takes a snapshot from ${awaited}.` : "Another node has applied it: start the nodes that don't answer.",
+    "reports": `It may have been applied on ${awaited}, from where no report comes. Bring that back; if you can't, ${skip}.`,
+    "operator": `It may have been acknowledged: restart one node with the cause removed (more memory, a fixed version). Otherwise ${skip}.`,
+    "skip-entry": `Give --skip-entry ${status.stuck_index} to all nodes, or to none.`,
+  }[status.waits_for] || "It waits for the cluster's verdict.")]);
+  if (status.diverged_index) found.push(["bad", `This node has diverged from the majority at log entry ${status.diverged_index}.`]);
+  if (status.disputed_index) found.push(["bad", `This node differs from ${names(status.disputed_nodes)} since log entry ${status.disputed_index}, and no majority agrees. `
+    + "Start the nodes that don't answer, or restart those with the wrong data with --trust-node and the id of a right one."]);
+  if (status.failed_commands) found.push([lately(status.failure_age_ms), `${status.failure_command} in ${status.failure_index ? "log entry " + status.failure_index : "a read"} raised ${status.failure_error} here`
+    + (status.failed_commands > 1 ? `, the last of ${count(status.failed_commands)} failures` : "") + ". The traceback is in RAFT STATUS, balsadb doctor and the log."]);
+  if (status.skipped_entries) found.push(["good", `Commands of log entry ${status.skipped_index} were skipped by a verdict.`]);
+  if (status.repairs) found.push([lately(status.repair_age_ms), "This node was repaired by a snapshot: "
+    + (status.repair_diverged_index ? `it had diverged at log entry ${status.repair_diverged_index}. Its old state is in group-0/diverged/.` : "an entry had failed here.")]);
+  return found;
+}
+
 function headline(status) {
   const silent = status.members.filter((member) => reach(status, member).state === "silent").map((member) => member.id);
   const there = status.members.length - silent.length;
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  if (known("headline", silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
-  box.dataset.level = !led ? "bad" : silent.length || !status.ready ? "warn" : "good";
+  const found = faults(status), has = (level) => found.some((one) => one[0] === level);
+  if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
+  box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   const head = status.leader === 0 && answering < needed
     ? `There is no majority: ${answering} of ${status.voters.length} voters ${answering === 1 ? "answers" : "answer"}, and ${needed} are needed.`
     : status.leader === 0 ? "No leader is known: an election is under way."
@@ -52,6 +75,7 @@ function headline(status) {
     : status.members.length === 1 ? " It is the only node." : ` All ${status.members.length} nodes are there.`;
   box.replaceChildren(head + rest);
   if (!status.ready) box.append(make("p", "", `This node can't serve now: ${status.unready}.`));
+  box.append(...found.map((one) => make("p", "", one[1])));
 }
 
 function bar(label, style, value, last, size) {
