@@ -17,6 +17,7 @@ from balsadb.kv.machine import StateMachine
 from balsadb.kv.memory import MemoryBase
 from balsadb.kv.prefetch import Need, Needs
 from balsadb.kv.reply import Blocked, Refusal, Reply
+from balsadb.kv.reply_size import value_bytes
 from balsadb.kv.users import DEFAULT
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
@@ -160,7 +161,7 @@ class Machines:
         if isinstance(content, Refusal):
             return
         size = len(encode_reply(content, True))
-        require(usage >= size // 2, "MEMORY USAGE counts the elements", key, usage, size)
+        require(usage >= value_bytes(content) // 2, "MEMORY USAGE counts the elements", key, usage, size)
         if kind == b"stream":
             size = len(_encoded(self._read([b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"], step)))
         require(usage <= 64 * size + 2**16, "MEMORY USAGE counts only what is there", key, usage, size)
