@@ -113,6 +113,17 @@ def test_a_node_that_gets_no_entries_stands_back():
         lab.network.drops = None
 
 
+def test_so_does_one_that_has_started_and_not_yet_got_its_admission():
+    with Lab(3) as lab:
+        behind, here = lab.followers()
+        lab.network.drops = lambda message: isinstance(message, Append) and message.target == behind
+        lab.restart(behind)
+        lab.run(300)
+        assert behind in [one.node for one in lab.replica(here).gate.latest.admitted]
+        assert undone(lab.answers(lab.send(here, "a:,"), 2_000)[0])
+        lab.network.drops = None
+
+
 def test_a_slow_node_that_the_majority_needs_does_not_stand_back():
     with Lab(3) as lab:
         dead, slow = lab.followers()

@@ -35,7 +35,7 @@ from balsadb.replica.effects import Effects
 from balsadb.replica.entries import apply_entry
 from balsadb.replica.gate import ApplyGate
 from balsadb.replica.identity import OLD_META, later_start
-from balsadb.replica.incidents import Incident, Repaired, Skipped, Suspect
+from balsadb.replica.incidents import Incident, Repaired, Skipped
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.membership import Membership
@@ -45,12 +45,11 @@ from balsadb.replica.prefetch import Prefetcher
 from balsadb.replica.proposals import Payload, Proposals
 from balsadb.replica.refusals import UNKNOWN
 from balsadb.replica.request import Command, Request
+from balsadb.replica.suspects import Suspects
 from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
 
 _COMMANDS: Final = EntryKind.COMMANDS
-SUSPECTS_MAX: Final = 256
-"""Entries behind the stored commit index that a start may announce before it runs them."""
 REPLAYED_MAX: Final = 64
 """After a rollback over more entries a checkpoint is made: the next one may come at once."""
 _STEP_BYTES: Final = 16
@@ -97,11 +96,7 @@ class Executor:
         """True from an entry's exception until the rollback: the state has a part of that entry."""
         self.running: Index = 0
         """The entry that is being applied; 0 for none."""
-        self.survived: Index = node.commit_index
-        """Some process is known to have applied the entries up to here."""
-        self._suspects_end = min(node.last_index, node.commit_index + SUSPECTS_MAX)
-        """The entries from there to here were in the log at the start: one may have ended a process."""
-        self._announced: Index = 0
+        self.suspects = Suspects(node)
         self.handed: deque[Entry] = deque()
         """Committed entries that are not applied yet, because a checkpoint has to come first."""
         self.due: deque[Request] = deque()
@@ -171,19 +166,14 @@ class Executor:
             gate.fail(Fault(index, ALL_COMMANDS, "", None))
         if index > gate.limit:
             return False
-        suspect = index if self._is_suspect(index) and entry.kind is _COMMANDS else 0
-        if suspect != self._announced:
-            # If the system kills this process for its memory, the last line of its log names the entry.
-            self._announced, effects.again = suspect, True
-            self.incidents.append(Suspect(suspect))
-            return False
-        return True
-
-    def _is_suspect(self, index: Index) -> bool:
-        return index <= self._suspects_end and index > self.survived and index > self._gate.reached
+        suspect = None if gate.replaying else self.suspects.before(entry)
+        if suspect is not None:
+            self.incidents.append(suspect)
+            effects.again = True
+        return suspect is None
 
     def _is_risky(self, index: Index) -> bool:
-        return index == self._skip_entry or index in self._gate.announced or self._is_suspect(index)
+        return index == self._skip_entry or index in self._gate.announced or self.suspects.has(index)
 
     def _apply_entry(self, entry: Entry, effects: Effects, now_ms: int) -> None:
         machine, observed, gate, index = self._machine, self._observed, self._gate, entry.index

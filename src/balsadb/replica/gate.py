@@ -124,11 +124,10 @@ class ApplyGate:
         self.diverged = index
         self.renew()
 
-    def stand_back(self) -> None:
-        """Return the admission, so that no verdict waits for this process."""
-        if self._admission > self.returned:
-            self.returned = self._admission
-            self.renew()
+    def stand_back(self, index: Index) -> None:
+        """Return every admission up to an index, so that no verdict waits for this process."""
+        self.returned = max(self.returned, index)
+        self.renew()
 
     def installed(self) -> None:
         """Go on behind another node's snapshot."""

@@ -104,7 +104,7 @@ class Repair:
             self._choose_donor(effects, others)
         self._find_refusal(effects, now_ms)
         self._donate(effects, others)
-        self._stand_back(majority_failed(others, node.core.halves), now_ms)
+        self._stand_back(others, now_ms)
         if node.role is Role.LEADER:
             self._revise_appliers({**others, node.id: self.reports.own(self.donor)})
             if self.donor and not node.transfer_leadership(self.donor):  # only a follower installs a snapshot
@@ -151,9 +151,11 @@ class Repair:
                 able = []
         elif gate.fault is None:
             able = []
-        elif self.donor not in able:
-            # It may have skipped the command by a verdict that is not known here yet.
-            able = [one for one in able if others[one].commit <= node.commit_index and one not in differing]
+        else:
+            able = [one for one in able if one not in differing]
+            if self.donor not in able:
+                # It may have skipped the command by a verdict that is not known here yet.
+                able = [one for one in able if others[one].commit <= node.commit_index]
         donor = self.donor if self.donor in able else min(able) if able else NO_NODE
         if donor != self.donor:
             self.donor = donor
@@ -206,14 +208,15 @@ class Repair:
                 elif self._machine.applied_index >= least and not self._machine.store.checkpoints:
                     self._checkpoints.wanted = effects.again = True
 
-    def _stand_back(self, failed: Index, now_ms: int) -> None:
+    def _stand_back(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
         """Keep no verdict waiting while this node is far behind, or is being sent a snapshot."""
+        failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms
         if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
-            latest = self._gate.latest
-            if latest is not None and failed > latest.floor:
-                self._gate.stand_back()
+            self._awaited = failed, now_ms
+            # The entry that has admitted it may not be here yet.
+            self._gate.stand_back(max([report.commit for report in others.values()]))
 
     def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:
         """As leader, admit processes, end admissions and give verdicts (rule S9)."""

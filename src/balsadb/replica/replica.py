@@ -587,7 +587,7 @@ class Replica:
         self.gate.follow()
         if repair.has_work:
             repair.review(effects, self.now_ms)
-            executor.survived = max(executor.survived, repair.applied_elsewhere)
+            executor.suspects.clear_up_to(repair.applied_elsewhere)
 
     def _pass_requests(self, disk_idle: bool) -> None:
         """Give Raft what clients want, and answer those whose wait is over."""

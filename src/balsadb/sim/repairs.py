@@ -42,7 +42,8 @@ class Repairs:
     def operate(self) -> None:
         """From now on, fix the bug and restart a server that waits at an entry which can't be skipped safely.
 
-        One that waits for another reason is left to fail the run.
+        One that waits for another reason is left to fail the run. A dispute is settled in favour of a
+        server whose snapshot others wait for.
         """
         world = self._world
         for server in world.servers.values():
@@ -51,7 +52,21 @@ class Repairs:
                 world.note(f"server {server.id} is restarted without the bug", server.id)
                 server.bugs.fixed = True
                 server.end(power_loss=False)
+            self._settle_dispute(server)
         world.scheduler.after(LOOK_US, self.operate)
+
+    def _settle_dispute(self, trusted: Server) -> None:
+        replica = trusted.replica
+        if replica is None or replica.repair.dispute is None or trusted.flags:
+            return
+        for server in [self._world.servers[other] for other in replica.repair.dispute.others]:
+            if server.replica is None or server.flags:
+                continue
+            fault = server.replica.gate.fault
+            if replica.repair.held_snapshots or (fault is not None and fault.index <= replica.gate.reached):
+                self.counts["operator"] += 1
+                server.flags = {"trust_node": trusted.id}
+                server.end(power_loss=False)
 
     def _needs_operator(self, server: Server) -> bool:
         replica = server.replica

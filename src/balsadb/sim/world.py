@@ -210,7 +210,7 @@ class World:
                         self.reset_connection(a, b)
         for client in self.clients:
             client.stopped = True
-        if self.plan.raises:
+        if self.plan.raises or self.plan.drifts:
             self.repairs.operate()
         deadline = self.scheduler.now_us + LIVENESS_US
         for node, server in self.servers.items():
