@@ -320,6 +320,18 @@ def test_a_copy_of_a_disputed_state_breaks_no_tie():
         assert lab.all_have(b"a:%d," % bad, DRIFTS)
 
 
+def test_a_node_that_has_stopped_behind_another_one_sees_that_they_differ():
+    with Lab(2) as lab:
+        lab.answers(lab.send(1, "a:2,", key=DRIFTS))
+        lab.answers(lab.send(1, "b:2,"))
+        lab.answers(lab.send(1, "c:0,"))
+        lab.run(500)
+        lab.servers[2].flags = {"trust_node": 1}
+        lab.restart(2)
+        assert lab.wait(lambda: lab.installs == 1, 8_000)
+        assert lab.all_have(b"b:2,c:0,")
+
+
 def test_an_operator_says_whose_state_counts():
     with Lab(2) as lab:
         lab.answers(lab.send(1, "a:2,", key=DRIFTS))

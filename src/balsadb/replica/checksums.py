@@ -50,18 +50,16 @@ class Checksums:
     def __init__(self, index: Index, checksum: int) -> None:
         self.own = Window(index, [checksum])
         self._others: dict[NodeId, Window] = {}
-        self._packed: Index = 0
 
     def begin(self, index: Index, checksum: int) -> None:
         """Go on from a checkpoint or a snapshot."""
-        self.own, self._packed = Window(index, [checksum]), 0
+        self.own = Window(index, [checksum])
 
-    def pack(self) -> bytes:
-        """Return the own ones that are new since the last time, behind the last one of then."""
-        own = self.own
-        count = min(own.last - max(self._packed, own.first) + 1, CHECKSUM_BYTES_MAX // _BYTES)
-        self._packed = own.last
-        return struct.pack(f"<{count}I", *own.values[-count:])
+    def pack(self, first: Index) -> bytes:
+        """Return the own ones from an entry on: the newest that fit into a report, and at least one."""
+        count = max(1, min(self.own.last - first + 1, CHECKSUM_BYTES_MAX // _BYTES))
+        values = self.own.values[-count:]
+        return struct.pack(f"<{len(values)}I", *values)
 
     def take(self, node: NodeId, last: Index, packed: bytes) -> None:
         """Take what `pack` has returned on another node, which has applied up to `last`."""
@@ -69,8 +67,8 @@ class Checksums:
         first, known = last - len(values) + 1, self._others.get(node)
         if not values:
             self.forget(node)
-        elif known is not None and known.last == first and known.at(first) == values[0]:
-            known.values += values[1:]
+        elif known is not None and known.at(first) == values[0]:
+            known.values[first - known.first :] = values
             known.trim()
         else:
             self._others[node] = Window(first, values)

@@ -40,8 +40,10 @@ class Reports:
         self._sequence = 0
         self._sent = 0
         """The tick at which the last one was sent."""
+        self._applied = machine.applied_index
+        """How far the state had got then."""
         self._said: tuple[int, ...] = ()
-        """What it said, besides how far the state had got."""
+        """What else it said."""
         self.wanted = False
         """True when one is to be sent although there is nothing new: the last one may have been lost."""
         self._newest: dict[NodeId, ApplyReport] = {}
@@ -117,11 +119,15 @@ class Reports:
             return []
         self._said, self.wanted = gist, False
         self._sequence, self._sent = self._sequence + 1, node.core.now
-        checksums = self._checksums.pack()
-        targets = {*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}
-        return [
-            self.own(donor, one, checksums) for one in sorted(targets) if self._levels.get(one, 0) >= ROBUST
-        ]
+        reports: list[Message] = []
+        for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
+            if self._levels.get(one, 0) >= ROBUST:
+                # Behind those of the last report, and for a node that lags from where it is.
+                known = None if self.is_silent(one) else self._newest.get(one)
+                first = self._applied if known is None else min(self._applied, known.applied)
+                reports.append(self.own(donor, one, self._checksums.pack(first)))
+        self._applied = self._machine.applied_index
+        return reports
 
 
 def _gist(report: ApplyReport) -> tuple[int, ...]:
