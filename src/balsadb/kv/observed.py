@@ -6,9 +6,10 @@ A transaction collects for itself, and what it has collected counts if and only 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from balsadb.kv.faults import Fault
+if TYPE_CHECKING:
+    from balsadb.kv.faults import Fault  # the client's package has this module and not that one
 
 UNOWNED: Final = -1
 """Position of a change that no command has made: the key has expired."""

@@ -50,7 +50,7 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
                 await names.wait_for_own(flag, address)
         async with node:
             starting = None
-            watchdog.watch(node.replica, loop)
+            watchdog.watch(node.replica)
             await stop.wait()
             event_log.say("stopping", signal=told[0])
     except asyncio.CancelledError:

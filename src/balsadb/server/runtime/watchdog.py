@@ -9,7 +9,6 @@ handled in C.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ctypes
 import faulthandler
@@ -23,6 +22,7 @@ from typing import Final
 from balsadb.replica.replica import Replica
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime import failure
+from balsadb.server.runtime.periodic import Periodic
 
 EXIT_HUNG: Final = 4
 """Exit status of a node that the thread has ended. A restart may help."""
@@ -47,7 +47,7 @@ class Watchdog:
         self._stopping = False
         threading.Thread(target=self._run, name="watchdog", daemon=True).start()
 
-    def watch(self, replica: Replica, loop: asyncio.AbstractEventLoop) -> None:
+    def watch(self, replica: Replica) -> None:
         """Begin, now that the node has started: that holds the loop for as long as its log is long."""
         # `faulthandler` writes the stack and calls the handler from before it, which has to end the process:
         # the default action does not end process 1 of a container.
@@ -55,7 +55,7 @@ class Watchdog:
         libc.signal(signal.SIGVTALRM, libc._exit)
         faulthandler.register(signal.SIGVTALRM, _STANDARD_ERROR, all_threads=True, chain=True)
         self._replica = replica
-        self._beat(loop)
+        Periodic("telling the watchdog", LOOK_SECONDS, self._beat).start()
 
     def stopping(self) -> None:
         """Note that the node was told to stop. May be called by a signal handler."""
@@ -66,9 +66,8 @@ class Watchdog:
         self._replica = None
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
-    def _beat(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _beat(self) -> None:
         self._beats += 1
-        loop.call_later(LOOK_SECONDS, self._beat, loop)
 
     def _run(self) -> None:
         seen: object = None
