@@ -88,7 +88,7 @@ def test_many_commands_that_raise_cost_a_bounded_number_of_rollbacks():
 
 @pytest.mark.parametrize("how", ["killed", "frozen"])
 def test_a_node_that_was_away_before_holds_up_no_verdict_and_goes_by_it(how):
-    with Lab(3) as lab:
+    with Lab(3, one_by_one=True) as lab:  # so it gets the command long before the verdict
         away, here = lab.followers()
         lab.servers[away].bugs.fixed = True
         if how == "killed":
@@ -97,7 +97,9 @@ def test_a_node_that_was_away_before_holds_up_no_verdict_and_goes_by_it(how):
         else:
             lab.servers[away].pause()
             lab.run(1_500)
-        assert undone(lab.answers(lab.send(here, "a:,", "b:0,"), 300)[0])
+        request = lab.send(here, "a:,", "b:0,")
+        lab.start_many(lab.leader(), 10)
+        assert undone(lab.answers(request, 300)[0])
         if how == "killed":
             lab.restart(away)
         lab.servers[away].resume()
@@ -247,12 +249,14 @@ def test_an_operator_can_not_skip_what_a_living_node_has_applied():
         assert lab.all_have(b"a:0,")
 
 
-CRASHES = [(nodes, steps) for nodes in ((1,), (2,), (3,), (1, 2), (1, 2, 3)) for steps in range(0, 150, 3)]
+STEPS = [*range(40, 85), *range(40)]
+"""Events from the command to its answer; first one in the middle, for `make test`."""
+CRASHES = [(nodes, steps) for steps in STEPS for nodes in ((1,), (2,), (3,), (1, 2, 3))]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("where", ["", "1.2", "?"])
-@pytest.mark.parametrize(("nodes", "steps"), few(CRASHES, 6))
+@pytest.mark.parametrize(("nodes", "steps"), few(CRASHES, 4))
 def test_crashes_between_all_steps_of_a_verdict(where, nodes, steps):
     """The nodes come back without the bug, and would apply what they have said they failed at."""
     with Lab(3, seed=steps) as lab:
