@@ -1,10 +1,11 @@
-"""What the running checksum of effects costs: three nodes beside three from a copy of the source without it.
+"""What the running checksum of effects adds to the CPU time of a write.
 
-    python benchmarks/checksum.py --pairs 30
+    python benchmarks/checksum.py --rounds 1000
 
-Both clusters get the same writes in turns, pipelined, so that the state machine has its largest share. The
-figure is the CPU time of all nodes for a command, which depends less on the machine's other work than a rate.
-Both run from the sources, also in an environment with the compiled package.
+A few percent drown in the noise of two clusters. So the state machine alone applies the same entries in two
+processes, in turns: one from the source, one from a copy without the checksum. The fastest entry of each
+counts. Three times the difference is set against what three nodes take for a command under pipelined load,
+where the state machine has its largest share. Run it without the compiled package.
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ from __future__ import annotations
 import argparse
 import ast
 import shutil
-import statistics
+import subprocess
 import sys
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness import BenchError, Machine, cpu_seconds, run_main
@@ -23,6 +25,7 @@ from report import print_rows
 from systems import Ours
 
 SOURCE = Path(__file__).parents[1] / "src" / "balsadb"
+NODES = 3
 CLIENTS = 16
 PIPELINE = 16
 LOADS = {
@@ -31,6 +34,22 @@ LOADS = {
     "LPUSH and RPOP": "LPUSH list {value} , RPOP list",
     "XADD": "XADD stream MAXLEN ~ 1000 * field {value}",
 }
+APPLIER = """
+import sys, time
+sys.path.insert(0, sys.argv[1])
+from balsadb.kv.batch import encode_batch
+from balsadb.kv.machine import StateMachine
+
+machine = StateMachine([1])
+machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, [[b"RAFT.LEVEL", b"4"]]))
+for index, line in enumerate(sys.stdin, 2):
+    texts = [text.format(key=f"{n:012}", value="x" * 64) for text in line.split(" , ") for n in range(64)]
+    payload = encode_batch(1, 1, index, [text.encode().split() for text in texts])
+    began = time.perf_counter()
+    machine.apply_commands(index, 1, index, payload)
+    print((time.perf_counter() - began) * 1e6 / len(texts), flush=True)
+"""
+"""Applies an entry for each line of its input, and prints the microseconds for a command."""
 
 
 class _Without(ast.NodeTransformer):
@@ -47,20 +66,36 @@ class _Without(ast.NodeTransformer):
         return self.generic_visit(node)
 
 
-def command_of(directory: Path, *, with_checksum: bool) -> list[str]:
-    """Copy the source into a directory; return the command that serves from it."""
+def copy_without(directory: Path) -> None:
+    """Put a copy of the source without the checksum into a directory."""
     shutil.copytree(SOURCE, directory / "balsadb")
-    if not with_checksum:
-        without = _Without()
-        for path in (directory / "balsadb/kv").rglob("*.py"):
-            path.write_text(ast.unparse(without.visit(ast.parse(path.read_text()))))
-        if not without.removed:
-            raise BenchError("the source notes its effects otherwise than this program expects")
-    start = f"import runpy, sys; sys.path.insert(0, {str(directory)!r}); "
-    return [sys.executable, "-P", "-c", start + "runpy.run_module('balsadb.cli.serve', run_name='__main__')"]
+    without = _Without()
+    for path in (directory / "balsadb/kv").rglob("*.py"):
+        path.write_text(ast.unparse(without.visit(ast.parse(path.read_text()))))
+    if not without.removed:
+        raise BenchError("the source notes its effects otherwise than this program expects")
 
 
-def cost_us(system: Ours, commands: str, seconds: float) -> float:
+def applying_us(sources: list[Path], commands: str, rounds: int) -> list[float]:
+    """Return for each source the least time that its state machine takes for a command."""
+    least = [float("inf")] * len(sources)
+    with ExitStack() as stack:
+        lines = [[sys.executable, "-P", "-c", APPLIER, str(source)] for source in sources]
+        pipe = subprocess.PIPE
+        appliers = [stack.enter_context(subprocess.Popen(line, stdin=pipe, stdout=pipe)) for line in lines]
+        for number in range(rounds):
+            for place, applier in enumerate(appliers):
+                assert applier.stdin is not None
+                assert applier.stdout is not None
+                applier.stdin.write(commands.encode() + b"\n")
+                applier.stdin.flush()
+                took = float(applier.stdout.readline())
+                if number >= rounds // 4:  # by then the collections have their size
+                    least[place] = min(least[place], took)
+    return least
+
+
+def cluster_us(system: Ours, commands: str, seconds: float) -> float:
     """Return the CPU time of all nodes for one command."""
     pids = [pid for some in system.pids().values() for pid in some]
     before = sum(map(cpu_seconds, pids))
@@ -71,26 +106,22 @@ def cost_us(system: Ours, commands: str, seconds: float) -> float:
 def main() -> int:
     """Run the benchmark."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--pairs", type=int, default=30, help="of each load")
-    parser.add_argument("--seconds", type=float, default=0.4, help="length of one measurement")
+    parser.add_argument("--rounds", type=int, default=1000, help="entries of each load")
+    parser.add_argument("--seconds", type=float, default=2.0, help="of each load on the cluster")
     options = parser.parse_args()
     print(*Machine.inspect(Path(tempfile.gettempdir())).lines(), sep="\n")
     rows = []
     with (
         tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name,
-        Ours(Path(name, "a"), command=command_of(Path(name, "without"), with_checksum=False)) as without,
-        Ours(Path(name, "b"), command=command_of(Path(name, "with"), with_checksum=True)) as this,
+        Ours(Path(name, "nodes"), NODES) as ours,
     ):
+        copy_without(Path(name, "without"))
         for label, commands in LOADS.items():
-            costs: dict[Ours, list[float]] = {without: [], this: []}
-            for number in range(options.pairs):
-                for system in (this, without) if number % 2 else (without, this):
-                    costs[system].append(cost_us(system, commands, options.seconds))
-            other, own = statistics.mean(costs[without]), statistics.mean(costs[this])
-            more = [(one - base) / other for one, base in zip(costs[this], costs[without], strict=True)]
-            error = statistics.stdev(more) / len(more) ** 0.5
-            rows.append([label, f"{other:.1f}", f"{own:.1f}", f"{own / other - 1:+.1%}", f"{error:.1%}"])
-    print_rows("load", ["without, us", "with, us", "more", "standard error"], rows)
+            without, own = applying_us([Path(name, "without"), SOURCE.parent], commands, options.rounds)
+            whole = cluster_us(ours, commands, options.seconds)
+            share = NODES * (own - without) / whole
+            rows.append([label, f"{without:.2f}", f"{own:.2f}", f"{whole:.0f}", f"{share:.1%}"])
+    print_rows("load", ["applied without, us", "with, us", "three nodes, us", "share"], rows)
     return 0
 
 
