@@ -20,7 +20,7 @@ from balsadb.sim.world import World
 from mutants.planting import Edit, planted
 from storage.crash_points import RARE, WHAT_MUST_HOLD, name_of
 
-SEEDS_MAX = 80
+SEEDS_MAX = 240
 CRASHES_EACH = 2
 """How often every point is met in every way."""
 PAUSE_US = 60_000
@@ -120,7 +120,7 @@ def test_there_are_many_points_and_each_says_what_must_hold():
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(1500)
 def test_a_crash_at_every_step_recovers():
     wanted = targets()
     seed, crashes = hunt_all(wanted)
