@@ -14,6 +14,7 @@
     demo.py      a cluster of real processes, and its leader
     sim.py       simulated clusters by seed
     failing.py   how a command fails: a sentence and a status
+    signals.py   SIGTERM and SIGHUP clean up as Ctrl-C does
 
 Exit status: 0 success, 1 the operation failed, 2 wrong usage; `sim`, and a server that stops itself, have
 more. A command imports what it needs when it runs, so that `balsadb get` does not wait for server parts or

@@ -1,0 +1,44 @@
+"""SIGTERM and SIGHUP end a command as Ctrl-C does, so that it cleans up after itself."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import FrameType
+from typing import Final
+
+SIGNALLED: Final = 128
+"""Shells add the number of the signal to this: 143 after SIGTERM, 129 after SIGHUP."""
+
+
+@contextmanager
+def stopped_like_ctrl_c() -> Iterator[None]:
+    """Let SIGTERM and SIGHUP do what SIGINT does at that moment; the exit status tells which it was.
+
+    So under `asyncio.run` they cancel the main task. Only the first one counts: `timeout` and systemd send
+    two, and the second must not break off the clean-up. A signal that is ignored, as by `nohup`, stays so.
+    """
+    received: list[int] = []
+
+    def stop(number: int, frame: FrameType | None) -> None:
+        if received:
+            return
+        received.append(number)
+        interrupt = signal.getsignal(signal.SIGINT)
+        if not callable(interrupt):  # a shell's background job ignores SIGINT
+            raise KeyboardInterrupt
+        interrupt(signal.SIGINT, frame)
+
+    numbers = (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ()
+    before = {n: signal.signal(n, stop) for n in numbers if signal.getsignal(n) != signal.SIG_IGN}
+    try:
+        yield
+    except KeyboardInterrupt:
+        if received:
+            raise SystemExit(SIGNALLED + received[0]) from None
+        raise
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
