@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from balsadb.kv.batch import encode_batch
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.features import NEWEST
 from balsadb.kv.machine import StateMachine
-from balsadb.kv.rdb.payload import seal, unseal
+from balsadb.kv.rdb.loading import VALKEY_HASH
+from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal, unseal
 from balsadb.kv.reply import Refusal, Status
 from fuzz.kit import Target
-from kv.dumped import PAYLOADS, STREAM
+from kv.dumped import LATER, PAYLOADS, STREAM
 
 _READS = (
     b"TYPE k",
@@ -23,9 +26,10 @@ def target(data: bytes) -> str:
     """Restore a value, and restore again what DUMP says of it."""
     machine = StateMachine((1,))
     for sequence in (1, 2):
-        commands = [[b"RESTORE", b"k", b"0", seal(data, 12), b"REPLACE"], [b"DUMP", b"k"]]
-        payload = encode_batch(1, 1, sequence, commands)
-        [reply, dumped] = machine.apply_commands(sequence, 1, 1_000, payload).replies
+        sealed = seal(data, VALKEY_VERSION if data[:1] == bytes([VALKEY_HASH]) else VERSION_MAX)
+        commands = [[b"RESTORE", b"k", b"0", sealed, b"REPLACE"], [b"DUMP", b"k"]]
+        payload = encode_batch(1, 1, sequence, [[RAISE_LEVEL, b"%d" % NEWEST], *commands])
+        [_, reply, dumped] = machine.apply_commands(sequence, 1, 1_000, payload).replies
         if isinstance(reply, Refusal):
             assert sequence == 1
             return reply.text.decode()[:10]
@@ -40,7 +44,7 @@ def target(data: bytes) -> str:
 
 
 SEEDS = tuple(
-    bytes.fromhex(payload)[:-10] for payload in [*(found[0] for found in PAYLOADS.values()), STREAM]
+    bytes.fromhex(payload)[:-10] for payload in [*(found[0] for found in (PAYLOADS | LATER).values()), STREAM]
 )
 TOKENS = (
     b"\x00",

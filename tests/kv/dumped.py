@@ -67,3 +67,79 @@ STREAM_OF_5 = (
     "521dfa"
 )
 """Six entries of which two are left, and two groups: one has read four entries, the other none."""
+
+LATER = {
+    "Redis 8.8 string": (
+        "000568656c6c6f0e00112907093607347b",
+        "GET k",
+        b"hello",
+    ),
+    "Redis 8.8 hash with deadlines": (
+        "1900d8c32cbb0300001f1f0000000600816602817602f400d8c32cbb030000098167028177020001ff0e003d1b3537211f"
+        "66a1",
+        "HPEXPIRETIME k FIELDS 2 f g",
+        [4102444800000, -1],
+    ),
+    "Redis 8.8 stream with distant ids": (
+        "1b01100000000000000001000000000000000027270000000f000201000101018161020001020100010001010104010201"
+        "0001dfff0202010401ff020181ffffffffffffffff010000000200406440640000000e006e1e8edefcb69dcc",
+        "XREVRANGE k + - COUNT 1",
+        [[b"1-18446744073709551615", [b"a", b"2"]]],
+    ),
+    "Redis 8.8 list with a disputed size": (
+        "120102c340d1800000400b0b0b4000000200f0fa3f000078e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0"
+        "ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff"
+        "00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00"
+        "e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0"
+        "ff00e0ff00e0ff00e0ff00e0ff00e00000057fff817902ff0e007271e047be00f32b",
+        "LRANGE k 0 -1",
+        [b"x" * 16_378, b"y"],
+    ),
+    "Redis 8.8 stream after XNACK and XADD IDMP": (
+        "1b011000000000000000010000000000000001393900000014000301000101018161020001020100010001010104010201"
+        "01010001020104010201f49a977fb7a201000009dfff0203010401ff0381000001a2b77f979b0001010000030101670201"
+        "0202000000000000000100000000000000019b977fb7a20100000100000000000000020000000000000001000000000000"
+        "0000010101639b977fb7a20100009b977fb7a2010000010000000000000001000000000000000101000000000000000200"
+        "000000000000014064406401017001016981000001a2b77f979b0001000e005f2cef8c54cbfa7c",
+        "XPENDING k g",
+        [2, b"1-1", b"2-1", [[b"", b"1"], [b"c", b"1"]]],
+    ),
+    "Valkey 9.1 string": (
+        "000568656c6c6f5000ac5816e7fb6647fe",
+        "GET k",
+        b"hello",
+    ),
+    "Valkey 9.1 hash with deadlines": (
+        "16020166017600d8c32cbb03000001670177ffffffffffffffff5000e60a2f75e1b45a59",
+        "HPEXPIRETIME k FIELDS 2 f g",
+        [4102444800000, -1],
+    ),
+    "Valkey 9.1 stream with distant ids": (
+        "1501100000000000000001000000000000000027270000000f000201000101018161020001020100010001010104010201"
+        "0001dfff0202010401ff020181ffffffffffffffff0100000002005000b6808559b77f3438",
+        "XREVRANGE k + - COUNT 1",
+        [[b"1-18446744073709551615", [b"a", b"2"]]],
+    ),
+    "Valkey 9.1 list with a disputed size": (
+        "120102c340d1800000400b0b0b4000000200f0fa3f000078e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0"
+        "ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff"
+        "00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00"
+        "e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0ff00e0"
+        "ff00e0ff00e0ff00e0ff00e0ff00e00000057fff817902ff5000cf00f1a9736180ae",
+        "LRANGE k 0 -1",
+        [b"x" * 16_378, b"y"],
+    ),
+}
+"""What DUMP of Redis 8.8.0 and Valkey 9.1.0 has answered."""
+
+LATER_FUNCTIONS = {
+    "Redis 8.8": (
+        "f5404123216c7561206e616d653d6c0a72656469732e72656769737465725f66756e6374696f6e282766272c66756e6374"
+        "696f6e28292072657475726e203720656e64290e0005f2fe2deae5d763"
+    ),
+    "Valkey 9.1": (
+        "f5404123216c7561206e616d653d6c0a72656469732e72656769737465725f66756e6374696f6e282766272c66756e6374"
+        "696f6e28292072657475726e203720656e64295000b883efc32784a4e6"
+    ),
+}
+"""What their FUNCTION DUMP has answered: a function `f` that returns 7."""

@@ -13,8 +13,7 @@ from balsadb.kv.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Va
 from balsadb.kv.ranking import TREES, Ranking
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.dumping import dump
-from balsadb.kv.rdb.loading import load
-from balsadb.kv.rdb.payload import unseal
+from balsadb.kv.rdb.loading import load_payload
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.refusals import SYNTAX_ERROR, Refused, invalid_expire_time
 from balsadb.kv.reply import OK, Refusal, Reply
@@ -106,7 +105,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
     if ttl < 0:
         return _BAD_TTL
     try:
-        content = load(unseal(payload))
+        content = load_payload(payload, space.level)
     except BadPayloadError:
         return _BAD_FORMAT
     deadline = 0

@@ -117,7 +117,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
     if policy not in (b"FLUSH", b"APPEND", b"REPLACE"):
         return _BAD_POLICY
-    reader = Reader(unseal(argv[2]), LIBRARIES_BYTES_MAX)
+    reader = Reader(unseal(argv[2], space.level), LIBRARIES_BYTES_MAX)
     found: list[Library] = []
     size = 0
     while not reader.at_end:

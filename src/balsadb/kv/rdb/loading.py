@@ -1,4 +1,4 @@
-"""Values out of payloads, in whatever form Redis 4.0 to 7.4 have written them."""
+"""Values out of payloads, in whatever form Redis up to 8.8 and Valkey up to 9.1 have written them."""
 
 from __future__ import annotations
 
@@ -8,9 +8,12 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import check_items
 from balsadb.kv.commands.numbers import INTEGER_MAX, integer
+from balsadb.kv.features import ROBUST
 from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
-from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist
+from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
+from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read_zipmap
+from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal, version_of
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.streams import FIRST, Entry, make_id, split_id
 
@@ -23,6 +26,21 @@ _DELETED, _SAME_FIELDS = 1, 2
 """Flags of an entry in a stream's listpack."""
 _GROUPS_MAX: Final = 4_096
 _UNKNOWN: Final = 2**64 - 1
+VALKEY_HASH: Final = 22
+"""Valkey's only type of its own. Release candidates of Redis 7.4 gave the number to another form."""
+_SINCE_ROBUST: Final = (9, VALKEY_HASH, 26, 27)
+"""Types that earlier feature levels refuse."""
+NOBODY: Final = b""
+"""The consumer of entries that XNACK has released, as XPENDING of Redis shows it."""
+
+
+def load_payload(payload: bytes, level: int) -> Content:
+    """Return the value that RESTORE makes of a payload. Raises Refused or BadPayloadError."""
+    body = unseal(payload, level)
+    kind = body[0] if body else 0
+    if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
+        raise BadPayloadError("an unknown type")
+    return read(Reader(body, level=level))
 
 
 def load(body: bytes) -> Content:
@@ -32,8 +50,12 @@ def load(body: bytes) -> Content:
 
 def read(reader: Reader) -> Content:
     """Return the value that is all there is to read."""
-    loader = _LOADERS.get(reader.take(1)[0])
-    if loader is None:
+    kind = reader.number(1)
+    if kind == KEY_METADATA and reader.level >= ROBUST:
+        skip_key_metadata(reader)
+        kind = reader.number(1)
+    loader = _LOADERS.get(kind)
+    if loader is None or (reader.level < ROBUST and kind in _SINCE_ROBUST):
         raise BadPayloadError("an unknown type")
     try:
         content = loader(reader)
@@ -53,6 +75,10 @@ def _count(reader: Reader) -> int:
 def _check(reader: Reader, count: int) -> None:
     if count > reader.items_max:
         check_items(count, b"RESTORE", b"the commands of its type")
+
+
+def _listpack(reader: Reader) -> list[bytes]:
+    return read_listpack(reader.string(), reader.level)
 
 
 def _number(word: bytes) -> int:
@@ -95,7 +121,7 @@ def _quicklist2(reader: Reader) -> Content:
         if reader.length() == _PLAIN_NODE:
             found.append(reader.string())
         else:
-            found += read_listpack(reader.string())
+            found += _listpack(reader)
         _check(reader, len(found))
     return _elements(LIST, found)
 
@@ -153,9 +179,22 @@ def _expiring_hash(reader: Reader) -> Content:
     return _fields(values, count, deadlines)
 
 
+def _valkey_hash(reader: Reader) -> Content:
+    values: dict[bytes, bytes] = {}
+    deadlines: dict[bytes, int] = {}
+    count = _count(reader)
+    for _ in range(count):
+        field = reader.string()
+        values[field] = reader.string()
+        date_ms = reader.number(8)
+        if date_ms != _UNKNOWN:
+            deadlines[field] = min(_bounded(date_ms, INTEGER_MAX), DEADLINE_MAX)  # which is in the year 4199
+    return _fields(values, count, deadlines)
+
+
 def _packed_expiring_hash(reader: Reader) -> Content:
     reader.take(8)  # when the first field expires
-    words = read_listpack(reader.string())
+    words = _listpack(reader)
     values = dict(zip(words[::3], words[1::3], strict=True))
     times = zip(words[::3], words[2::3], strict=True)
     deadlines = {field: _bounded(_number(time), DEADLINE_MAX) for field, time in times}
@@ -171,7 +210,7 @@ def _stream(version: int, reader: Reader) -> Content:
         first = reader.string()
         if len(first) != _ID_BYTES:
             raise BadPayloadError("an id of another size")
-        entries += _entries(split_id(first), read_listpack(reader.string()))
+        entries += _entries(split_id(first), _listpack(reader), reader.level)
         _check(reader, len(entries))
     count, last = reader.length(), _id(reader)
     deleted, added = FIRST, count
@@ -189,14 +228,29 @@ def _stream(version: int, reader: Reader) -> Content:
         stream.groups.append(_group(version, reader, stream))
     if len({group.name for group in stream.groups}) < len(stream.groups):
         raise BadPayloadError("twice the same group")
+    if version > 3:
+        skip_producers(reader)
     return stream
+
+
+def skip_producers(reader: Reader) -> None:
+    """Pass by what a stream remembers for `XADD IDMP`, which there is not here."""
+    reader.length()  # for how long
+    reader.length()  # how many ids
+    for _ in range(reader.length()):
+        reader.skip_string()
+        for _ in range(reader.length()):
+            reader.skip_string()
+            _id(reader)
+    reader.length()  # how many were added
+    reader.length()  # how many came twice
 
 
 def _id(reader: Reader) -> bytes:
     return make_id(reader.length(), reader.length())
 
 
-def _entries(first: tuple[int, int], words: list[bytes]) -> list[Entry]:
+def _entries(first: tuple[int, int], words: list[bytes], level: int) -> list[Entry]:
     """Return the entries of a listpack, which begins with fields that many of them share."""
     count, shared = _number(words[0]) + _number(words[1]), _bounded(_number(words[2]), len(words))
     fields = words[3 : 3 + shared]
@@ -205,6 +259,8 @@ def _entries(first: tuple[int, int], words: list[bytes]) -> list[Entry]:
     for _ in range(count):
         flags = _number(words[at])
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
+        if level >= ROBUST:  # a difference of 2^63 and more stands there as a negative one
+            millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))
         at += 3
         if flags & _SAME_FIELDS:
@@ -244,9 +300,23 @@ def _group(version: int, reader: Reader, stream: Entries) -> ReadingGroup:
             raise BadPayloadError("an entry is pending with two consumers, or with none")
         left.difference_update(ids)
         group.consumers.append(Consumer(name, seen_ms, active_ms, ids))
+    released = [reader.take(_ID_BYTES) for _ in range(reader.length())] if version > 4 else []
+    if released:
+        if sorted(released) != sorted(left):
+            raise BadPayloadError("other entries are released than those without a consumer")
+        left.clear()
+        _give_to_nobody(group, released)
     if left or len({consumer.name for consumer in group.consumers}) < len(group.consumers):
         raise BadPayloadError("an entry is pending without a consumer, or a consumer is there twice")
     return group
+
+
+def _give_to_nobody(group: ReadingGroup, ids: list[bytes]) -> None:
+    for consumer in group.consumers:
+        if consumer.name == NOBODY:
+            consumer.pending = sorted(consumer.pending + ids)
+            return
+    group.consumers.append(Consumer(NOBODY, 0, -1, sorted(ids)))
 
 
 _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
@@ -256,19 +326,23 @@ _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
     3: lambda reader: _sorted_set(reader, Reader.old_double),
     4: _hash,
     5: lambda reader: _sorted_set(reader, Reader.double),
+    9: lambda reader: _packed_fields(read_zipmap(reader.string())),
     10: lambda reader: _elements(LIST, read_ziplist(reader.string())),
     11: lambda reader: _elements(SET, read_intset(reader.string())),
     12: lambda reader: _packed_scores(read_ziplist(reader.string())),
     13: lambda reader: _packed_fields(read_ziplist(reader.string())),
     14: _quicklist,
     15: lambda reader: _stream(1, reader),
-    16: lambda reader: _packed_fields(read_listpack(reader.string())),
-    17: lambda reader: _packed_scores(read_listpack(reader.string())),
+    16: lambda reader: _packed_fields(_listpack(reader)),
+    17: lambda reader: _packed_scores(_listpack(reader)),
     18: _quicklist2,
     19: lambda reader: _stream(2, reader),
-    20: lambda reader: _elements(SET, read_listpack(reader.string())),
+    20: lambda reader: _elements(SET, _listpack(reader)),
     21: lambda reader: _stream(3, reader),
+    VALKEY_HASH: _valkey_hash,
     24: _expiring_hash,
     25: _packed_expiring_hash,
+    26: lambda reader: _stream(4, reader),
+    27: lambda reader: _stream(5, reader),
 }
 """By the type that a payload begins with."""

@@ -1,11 +1,12 @@
-"""How Redis keeps small collections: listpacks, the ziplists before them, and sets of integers."""
+"""How Redis keeps small collections: listpacks, the older ziplists and zipmaps, and sets of integers."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.features import NEWEST, ROBUST
 from balsadb.kv.limits import ITEMS_MAX
-from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
 _ELEMENTS_MAX: Final = 3 * ITEMS_MAX
 """Of one list. A field of a hash takes up to three."""
@@ -15,9 +16,12 @@ _END: Final = b"\xff"
 _MANY: Final = 65_535
 """What stands for a count that does not fit."""
 _INTSET_HEADER: Final = 8
+DISPUTED_SIZES: Final = (16_383, 2_097_151, 268_435_455)
+"""Behind an element of such a size, Redis 7 says the size with a leading 0. Redis 8.8 and Valkey 9.1 are
+tight: they leave it out. None of them reads the other form."""
 
 
-def read_listpack(data: bytes) -> list[bytes]:
+def read_listpack(data: bytes, level: int = NEWEST) -> list[bytes]:
     """Return the elements of a listpack."""
     end = len(data) - 1
     if end < _LISTPACK_HEADER or int.from_bytes(data[:4], "little") != len(data) or data[end:] != _END:
@@ -27,7 +31,8 @@ def read_listpack(data: bytes) -> list[bytes]:
     while at < end and len(found) <= _ELEMENTS_MAX:
         start, (element, at) = at, _element(data, at)
         found.append(element)
-        at += _back_bytes(at - start)
+        size = at - start
+        at += _back_bytes(size, size in DISPUTED_SIZES and level >= ROBUST and data[at] != 0)
     if at != end or int.from_bytes(data[4:6], "little") not in (len(found), _MANY):
         raise BadPayloadError("a listpack has another number of elements")
     return found
@@ -64,18 +69,20 @@ def _integer(data: bytes, start: int, size: int) -> tuple[bytes, int]:
     return b"%d" % int.from_bytes(text, "little", signed=True), end
 
 
-def _back_bytes(size: int) -> int:
+def _back_bytes(size: int, is_tight: bool) -> int:
     """Return how many bytes say the size of an element behind it."""
-    return 1 if size < 1 << 7 else 2 if size < (1 << 14) - 1 else 3 if size < (1 << 21) - 1 else 4
+    if size < 1 << 7:
+        return 1
+    return (size.bit_length() + 6) // 7 + (1 if size in DISPUTED_SIZES and not is_tight else 0)
 
 
-def write_listpack(elements: list[bytes | int]) -> bytes:
-    """Return a listpack."""
+def write_listpack(elements: list[bytes | int], is_tight: bool = False) -> bytes:
+    """Return a listpack; `is_tight` is about `DISPUTED_SIZES`."""
     parts: list[bytes] = []
     for element in elements:
         part = _number(element) if isinstance(element, int) else _text(element)
         size = len(part)
-        digits = [size >> 7 * place & 0x7F for place in range(_back_bytes(size))]
+        digits = [size >> 7 * place & 0x7F for place in range(_back_bytes(size, is_tight))]
         back = [digit | 0x80 for digit in digits[:-1]]
         parts += [part, bytes([digits[-1], *back[::-1]])]
     body = b"".join(parts)
@@ -141,3 +148,18 @@ def read_intset(data: bytes) -> list[bytes]:
         raise BadPayloadError("a set of integers has another size")
     places = range(_INTSET_HEADER, len(data), size)
     return [b"%d" % int.from_bytes(data[at : at + size], "little", signed=True) for at in places]
+
+
+def read_zipmap(data: bytes) -> list[bytes]:
+    """Return the fields and values of a zipmap, as versions before 2.6 have small hashes."""
+    reader = Reader(data)
+    reader.take(1)  # how many fields there are, if they are few
+    found: list[bytes] = []
+    while (size := reader.number(1)) != _END[0] and len(found) <= _ELEMENTS_MAX:
+        size = reader.number(4) if size == 0xFE else size
+        unused = reader.number(1) if len(found) % 2 else 0
+        found.append(reader.take(size))
+        reader.take(unused)
+    if not reader.at_end:
+        raise BadPayloadError("a zipmap has another size")
+    return found

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.features import NEWEST, ROBUST
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.refusals import Refused
 from balsadb.kv.reply import Refusal
 
-VERSION_MAX: Final = 12
-"""That of Redis 7.4. Payloads of later versions are refused, as Redis does."""
+VERSION_MAX: Final = 14
+"""That of Redis 8.8. Payloads of later versions are refused, as Redis does."""
+VALKEY_VERSION: Final = 80
+"""That of Valkey 9.0 and 9.1. Up to version 11 Valkey writes what Redis does."""
+_VERSION_MAX_BEFORE_ROBUST: Final = 12
 _FOOTER_BYTES: Final = 10
 _BAD_PAYLOAD: Final = Refusal(b"ERR DUMP payload version or checksum are wrong")
 
@@ -20,10 +24,21 @@ def seal(body: bytes, version: int) -> bytes:
     return body + checksum(body).to_bytes(8, "little")
 
 
-def unseal(payload: bytes) -> bytes:
+def version_of(payload: bytes) -> int:
+    """Return the RDB version of a payload."""
+    return int.from_bytes(payload[-_FOOTER_BYTES:-8], "little")
+
+
+def is_known(version: int, level: int = NEWEST) -> bool:
+    """Tell whether an RDB version is read at a feature level."""
+    if level < ROBUST:
+        return version <= _VERSION_MAX_BEFORE_ROBUST
+    return version <= VERSION_MAX or version == VALKEY_VERSION
+
+
+def unseal(payload: bytes, level: int = NEWEST) -> bytes:
     """Return what a payload holds. Raises Refused when it is damaged or of a later version."""
-    known = int.from_bytes(payload[-_FOOTER_BYTES:-8], "little") <= VERSION_MAX
-    if len(payload) < _FOOTER_BYTES or not known:
+    if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
         raise Refused(_BAD_PAYLOAD)
     if checksum(payload[:-8]) != int.from_bytes(payload[-8:], "little"):
         raise Refused(_BAD_PAYLOAD)

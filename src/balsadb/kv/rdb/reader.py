@@ -8,6 +8,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
+from balsadb.kv.features import NEWEST
 from balsadb.kv.limits import CHANGE_BYTES_MAX, ITEMS_MAX
 
 _DOUBLE: Final = struct.Struct("<d")
@@ -24,15 +25,19 @@ class BadPayloadError(ValueError):
 class Reader:
     """Reads a payload from front to back."""
 
-    __slots__ = ("_at", "_data", "_room", "items_max")
+    __slots__ = ("_at", "_data", "_room", "items_max", "level")
 
-    def __init__(self, data: bytes, room: int = CHANGE_BYTES_MAX, items_max: int = ITEMS_MAX) -> None:
+    def __init__(
+        self, data: bytes, room: int = CHANGE_BYTES_MAX, items_max: int = ITEMS_MAX, level: int = NEWEST
+    ) -> None:
         self._data = data
         self._at = 0
         self._room = room
         """How many bytes compressed strings may still become."""
         self.items_max = items_max
         """How many elements a value may have."""
+        self.level = level
+        """The feature level: what released versions refuse stays refused at theirs."""
 
     @property
     def at_end(self) -> bool:
@@ -87,6 +92,18 @@ class Reader:
         if self._room < 0:
             raise BadPayloadError("its strings are too large")
         return unpack(self.take(packed), size)
+
+    def skip_string(self) -> None:
+        """Pass a string by without decompressing it."""
+        code, length = self._length()
+        if code == _COMPRESSED:
+            length = self.length()
+            self.length()
+        elif code >= len(_INTEGERS):
+            raise BadPayloadError("an unknown form of a string")
+        elif code >= 0:
+            length = _INTEGERS[code]
+        self.take(length)
 
     def double(self) -> float:
         """Return a floating-point number of 8 bytes."""

@@ -9,8 +9,8 @@ from typing import Final
 from balsadb.kv.hyperloglog import REGISTERS
 from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
-from balsadb.kv.rdb.dumping import dump
-from balsadb.kv.rdb.payload import VERSION_MAX, seal, unseal
+from balsadb.kv.rdb.dumping import VERSION_WITH_DEADLINES, dump
+from balsadb.kv.rdb.payload import seal, unseal
 
 _EDGE_BYTES: Final = b"\x00\x01\x3f\x40\x7f\x80\x81\xc0\xc3\xf0\xfe\xff"
 
@@ -48,7 +48,7 @@ def draw_hyperloglog(rng: random.Random) -> bytes:
 
 def damaged_payload(payload: bytes, rng: random.Random) -> bytes:
     """Return a DUMP payload with other bytes under a checksum that fits them."""
-    return seal(damaged(unseal(payload), rng), VERSION_MAX)
+    return seal(damaged(unseal(payload), rng), VERSION_WITH_DEADLINES)
 
 
 @cache
