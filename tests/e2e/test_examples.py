@@ -11,7 +11,8 @@ from pathlib import Path
 
 import redis
 
-from e2e.test_import import PATIENCE_SECONDS, cluster, fill, new, old, port_of
+from e2e.migration.conftest import cluster, new, old
+from e2e.migration.migrating import PATIENCE_SECONDS, fill, port_of
 from e2e.test_shell import Terminal
 from installed import require
 from operations_page import Step, steps

@@ -16,6 +16,7 @@ from balsadb.cli.contact import Contact, with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
 from balsadb.cli.flags import Database, Json, Seconds
 from balsadb.cli.member import command as member
+from balsadb.cli.migration.command import import_
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
 from balsadb.cli.streams import open_standard_streams
@@ -365,43 +366,7 @@ def restore(
     commands.restore(file, {"id": id, "data_dir": data_dir, "cluster": cluster}, config, at)
 
 
-@app.command("import")
-@with_contact
-def import_(
-    source: Annotated[str, typer.Argument(metavar="URL|FILE", show_default=False)],
-    contact: Contact,
-    follow: Annotated[
-        bool, typer.Option("--follow", envvar="BALSADB_FOLLOW", help="Copy what changes, until Ctrl-C.")
-    ] = False,
-    goes_on: Annotated[
-        bool,
-        typer.Option(
-            "--continue",
-            envvar="BALSADB_CONTINUE",
-            help="Make databases that have keys the same as those of the Redis.",
-        ),
-    ] = False,
-    timeout: Seconds = 60.0,
-) -> None:
-    """Copy everything from a running Redis, while its clients go on, or from its dump.rdb.
-
-    A running Redis and this cluster are compared at the end. Ends with 0 when both are the same.
-
-    \b
-    balsadb import redis://old:6379
-    balsadb import redis://:password@old:6379 --follow
-    balsadb import dump.rdb
-    """
-    is_path = ":" not in source and (os.sep in source or source.endswith(".rdb"))
-    if "://" not in source and (is_path or os.path.isfile(source)):
-        from balsadb.cli.migration.files import import_file
-
-        import_file(source, contact, timeout, goes_on)
-        return
-    from balsadb.cli.migration.importing import import_ as run
-
-    if not run(source, contact, timeout, goes_on, follow):
-        raise typer.Exit(FAILED)
+app.command("import")(import_)
 
 
 @app.command()

@@ -6,7 +6,7 @@ import socket
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Self
 
 from balsadb.address import format_address
@@ -83,6 +83,11 @@ class Line:
                 if not piece:
                     raise OutcomeUnknown(f"{self._where} closed the connection without an answer")
                 self._replies.extend(self._parser.feed(piece))
+
+    def interrupt(self) -> None:
+        """End a call that another thread waits for."""
+        with suppress(OSError):
+            socket.socket.shutdown(self._connection, socket.SHUT_RDWR)  # below TLS, which that thread uses
 
     def close(self) -> None:
         """Close the connection."""

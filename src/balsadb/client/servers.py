@@ -50,6 +50,7 @@ class Target:
     tls: bool = False
     """True: with TLS. False: that is not said."""
     database: int = 0
+    names_database: bool = field(default=False, compare=False)
 
 
 def find_target(servers: str | Iterable[str] | None, what: str = "servers") -> Target:
@@ -109,12 +110,14 @@ def _read_url(text: str, what: str) -> Target:
         host if host.rpartition("]")[2].count(":") else f"{host}:{port}" for host in hosts.split(",")
     )
     name, _, password = login.partition(":")
+    number = value or database.strip("/")
     return Target(
         parse_addresses(addresses, what),
         unquote(name) or None,
         unquote(password) or None,
         scheme.lower() in ("rediss", "balsadbs"),
-        _read_database(value or database.strip("/"), what),
+        _read_database(number, what),
+        bool(number),
     )
 
 

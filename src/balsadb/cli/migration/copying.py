@@ -1,4 +1,4 @@
-"""Making keys here what they are in a Redis.
+"""Makes keys here what they are in the source.
 
 Keys are read in both places, and those that differ are written: to catch up with what clients have changed
 and to compare are the same.
@@ -6,30 +6,37 @@ and to compare are the same.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any, Final
 
-from balsadb.cli.migration import slices
+from balsadb.cli.migration import slices, stream_groups
+from balsadb.cli.migration.batches import batches
+from balsadb.cli.migration.server import SCANNED
 from balsadb.cli.migration.source import Source
-from balsadb.client.blocking import BlockingClerk
-from balsadb.client.encoding import Word
-from balsadb.errors import BalsaError, CommandError
+from balsadb.cli.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
+from balsadb.errors import CommandError
+from balsadb.kv.limits import KEY_BYTES_MAX
 from balsadb.kv.pages import LIST
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.rdb.loading import load
+from balsadb.kv.rdb.modules import KEY_METADATA
 from balsadb.kv.rdb.payload import unseal
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.refusals import Refused
 
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
-"""What takes more memory in the Redis is copied in slices."""
+"""What takes more memory in the source is copied in slices."""
 TOGETHER_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of values that are asked for, or written, at a time."""
+"""Bytes of values that are asked for at a time."""
+SAMPLES: Final = 4_096
+"""Elements that `MEMORY USAGE` looks at first. All of a huge collection would block the source."""
 EXPIRY_TOLERANCE_MS: Final = 2_000
 """Before Redis 7.0 one can only ask how much time is left."""
-_STREAM_TYPES: Final = 15, 19, 21
-"""The first byte of a stream's payload, in the formats of Redis 5, 7.0 and 7.2."""
+_GONE: Final = -2
+"""The expiry time of a key that does not exist."""
+_STREAM_TYPES: Final = 15, 19, 21, 26, 27, KEY_METADATA
+"""What a stream's payload may begin with."""
 
 
 @dataclass
@@ -46,12 +53,11 @@ class Outcome:
 
 
 class Copier:
-    """Copies keys of one database. Each thread needs its own."""
+    """Copies keys of one database of the source into one of the target. Threads may share it."""
 
-    def __init__(self, source: Source, clerk: BlockingClerk, database: int) -> None:
-        self._source = source.copy()
-        self._source.select(database)
-        self._clerk = clerk
+    def __init__(self, source: Source, database: int, target: Target, into: int) -> None:
+        self._source, self._database = source, database
+        self._target, self._into = target, into
         self._tells_dates = True
 
     def copy(self, keys: list[bytes]) -> Outcome:
@@ -60,106 +66,119 @@ class Copier:
 
     def copy_missing(self, keys: list[bytes]) -> Outcome:
         """Write those keys that are not here, and leave the others."""
-        if self._clerk.exists(*keys) == len(keys):
-            return Outcome([])
-        counts = self._ask_all([(b"EXISTS", key) for key in keys])
-        return self.copy([key for key, count in zip(keys, counts, strict=True) if count != 1])
+        short = [key for key in keys if len(key) <= KEY_BYTES_MAX]
+        counts = self._target.run(self._into, [("EXISTS", key) for key in short])
+        here = {key for key, count in zip(short, counts, strict=True) if count == 1}
+        return self.copy([key for key in keys if key not in here])
 
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
         """Make keys here what they are there. `is_new`: none of them is here."""
-        outcome = Outcome(keys)
-        told = self._source.ask_all([(b"MEMORY", b"USAGE", key) for key in keys])
-        sized = [(key, size if isinstance(size, int) else 0) for key, size in zip(keys, told, strict=True)]
-        for some in _together([one for one in sized if one[1] <= WHOLE_BYTES_MAX]):
-            self._sync_whole(some, is_new, outcome)
-        for key, size in sized:
+        outcome = Outcome(keys, failed={key: KEY_TOO_LONG for key in keys if len(key) > KEY_BYTES_MAX})
+        sizes = self._sizes([key for key in keys if key not in outcome.failed])
+        small = [one for one in sizes.items() if one[1] <= WHOLE_BYTES_MAX]
+        for some in batches(small, itemgetter(1), TOGETHER_BYTES_MAX, SCANNED):
+            self._sync_whole([key for key, _ in some], is_new, outcome)
+        for key, size in sizes.items():
             if size > WHOLE_BYTES_MAX:
                 self._sync_slices(key, outcome)
         return outcome
 
+    def _sizes(self, keys: list[bytes]) -> dict[bytes, int]:
+        """Return how much memory keys take in the source; 0 where it does not tell."""
+
+        def measure(some: list[bytes], samples: int) -> dict[bytes, int]:
+            told = self._source.ask_each(
+                self._database, some, lambda key: (b"MEMORY", b"USAGE", key, b"SAMPLES", samples)
+            )
+            return {key: size if isinstance(size, int) else 0 for key, size in zip(some, told, strict=True)}
+
+        sizes = measure(keys, SAMPLES)
+        # Each element takes some bytes. So a size in between may be an estimate, and of few enough elements.
+        return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
+
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
         """Compare and write keys as `DUMP` and `RESTORE` bring them."""
-        payloads, dates = self._source.ask_all([(b"DUMP", key) for key in keys]), self._dates(keys)
+        payloads = self._source.ask_each(self._database, keys, lambda key: (b"DUMP", key))
+        dates = self._dates(keys)
         ours: list[Any] = [None] * (2 * len(keys))
         if not is_new:
-            ours = self._ask_all([(name, key) for key in keys for name in (b"DUMP", b"PEXPIRETIME")])
-        commands: list[tuple[bytes, ...]] = []
+            ours = self._target.run(self._into, [(n, key) for key in keys for n in (b"DUMP", b"PEXPIRETIME")])
+        changed: list[Stored] = []
+        gone: list[bytes] = []
         for key, payload, date, own, own_date in zip(
             keys, payloads, dates, ours[::2], ours[1::2], strict=True
         ):
-            if isinstance(payload, CommandError):
-                raise payload
-            if payload is None:
-                if own is not None:
-                    commands.append((b"DEL", key))
-                continue
-            if _may_have_groups(payload):
-                outcome.streams.append(key)
-            if not (isinstance(own, bytes) and self._is_same_date(date, own_date) and is_same(payload, own)):
-                commands.append((b"RESTORE", key, b"%d" % max(0, date), payload, b"REPLACE", b"ABSTTL"))
-        for command, answer in zip(commands, self._ask_all(commands), strict=True):
-            if isinstance(answer, BalsaError):
-                self._sync_slices(command[1], outcome)  # it has too many elements to be written at once
-            elif answer:
-                outcome.differed.append(command[1])
+            if isinstance(payload, CommandError) or isinstance(date, CommandError):
+                self._sync_slices(key, outcome)  # a reply was too long, or a permission is missing
+            elif payload is None or date == _GONE:
+                gone += [] if own is None else [key]
+            else:
+                if _may_have_groups(payload):
+                    outcome.streams.append(key)
+                if not (isinstance(own, bytes) and self._same_date(date, own_date) and is_same(payload, own)):
+                    changed.append(Stored(self._database, key, max(0, date), payload))
+        refused = self._target.write(self._into, changed)
+        for one in changed:
+            if one.key in refused:
+                self._sync_slices(
+                    one.key, outcome
+                )  # commands may bring what a payload can't, or tell why not
+            else:
+                outcome.differed.append(one.key)
+        self._delete(gone, outcome)
 
     def _sync_slices(self, key: bytes, outcome: Outcome) -> None:
         """Compare and write a key in slices."""
+        there, here = self._source.asker(self._database, key), self._target.clerk(self._into).execute
         try:
-            kind = self._source.ask("TYPE", key).decode()
-            if kind == "string":
-                slices.check_string(key, self._source.ask("STRLEN", key))
-            elif kind == "stream":
+            kind, (date,) = there("TYPE", key).decode(), self._dates([key])
+            if isinstance(date, CommandError):
+                raise date
+            if kind == "none" or date == _GONE:
+                self._delete([key], outcome)
+                return
+            if kind == "stream":
                 outcome.streams.append(key)
-            date, own_date = self._dates([key])[0], self._clerk.execute("PEXPIRETIME", key)
-            if slices.is_equal(kind, self._source.ask, self._clerk.execute, key):
-                if self._is_same_date(date, own_date):
-                    return
+            if not slices.is_equal(kind, there, here, key):
+                self._target.write_slices(self._into, key, slices.fetch(kind, there, key), date)
+            elif self._same_date(date, here("PEXPIRETIME", key)):
+                return
             else:
-                slices.copy(kind, self._source.ask, self._write, key)
-            self._write([["PERSIST", key] if date <= 0 else ["PEXPIREAT", key, date]])
+                here(*(("PEXPIREAT", key, date) if date > 0 else ("PERSIST", key)))
             outcome.differed.append(key)
-        except (CommandError, KeyError) as error:
+        except CommandError as error:
+            if not is_refusal(error):
+                raise
             outcome.failed[key] = str(error)
 
-    def _dates(self, keys: list[bytes]) -> list[int]:
-        """Return when keys of the Redis expire, in milliseconds since 1970; less than 1 for never."""
+    def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
+        """Remove keys that the source lacks, unless it has lost them."""
+        for server in {self._source.server_of(key) for key in keys}:
+            server.verify()  # a replica or a proxy keeps its connections when the data behind it is replaced
+        for key, reply in zip(
+            keys, self._target.run(self._into, [("DEL", key) for key in keys]), strict=True
+        ):
+            if isinstance(reply, CommandError):
+                outcome.failed[key] = f"the source lacks it, and it can't be removed here: {reply}"
+            elif reply:
+                outcome.differed.append(key)
+
+    def _dates(self, keys: list[bytes]) -> list[Any]:
+        """Return when keys of the source expire as `PEXPIRETIME` does, or a CommandError for each."""
         if self._tells_dates:
-            dates = self._source.ask_all([(b"PEXPIRETIME", key) for key in keys])
-            if not any(isinstance(date, CommandError) for date in dates):
+            dates = self._source.ask_each(self._database, keys, lambda key: (b"PEXPIRETIME", key))
+            if not any(
+                isinstance(date, CommandError) and "pexpiretime" in str(date).lower() for date in dates
+            ):
                 return dates
             self._tells_dates = False
-        left = self._source.ask_all([["PTTL", key] for key in keys])
-        for time in left:
-            if isinstance(time, CommandError):
-                raise time
-        seconds, micros = self._source.ask("TIME")
-        now_ms = int(seconds) * 1000 + int(micros) // 1000
-        return [now_ms + time if time > 0 else -1 for time in left]
+        left = self._source.ask_each(self._database, keys, lambda key: (b"PTTL", key))
+        now_ms = stream_groups.now_ms(self._source.asker(self._database, keys[0]))
+        return [now_ms + time if isinstance(time, int) and time >= 0 else time for time in left]
 
-    def _is_same_date(self, date: int, own: int) -> bool:
+    def _same_date(self, date: int, own: object) -> bool:
         tolerance = 0 if self._tells_dates else EXPIRY_TOLERANCE_MS
-        return date == own or bool(abs(max(date, 0) - max(own, 0)) <= tolerance)
-
-    # ----------------------------------------------------------------------- here
-
-    def _ask_all(self, commands: Sequence[Sequence[Word]]) -> list[Any]:
-        answers: list[Any] = []
-        for some in _together([(command, sum(_size(word) for word in command)) for command in commands]):
-            pipeline = self._clerk.pipeline()
-            for command in some:
-                pipeline.execute(*command)
-            answers += pipeline.run()
-        return answers
-
-    def _write(self, commands: list[Sequence[Word]]) -> None:
-        for answer in self._ask_all(commands):
-            if isinstance(answer, BalsaError):
-                raise answer
-
-    def close(self) -> None:
-        """Close the connection to the Redis."""
-        self._source.close()
+        return isinstance(own, int) and abs(max(date, 0) - max(own, 0)) <= tolerance
 
 
 def _may_have_groups(payload: bytes) -> bool:
@@ -172,26 +191,8 @@ def _may_have_groups(payload: bytes) -> bool:
     return isinstance(content, Entries) and bool(content.groups)
 
 
-def _size(word: Word) -> int:
-    return len(word) if isinstance(word, bytes) else 8
-
-
-def _together(sized: Sequence[tuple[Any, int]]) -> Iterator[list[Any]]:
-    """Yield things in groups that are not too large."""
-    group: list[Any] = []
-    total = 0
-    for one, size in sized:
-        if group and total + size > TOGETHER_BYTES_MAX:
-            yield group
-            group, total = [], 0
-        group.append(one)
-        total += size
-    if group:
-        yield group
-
-
 def is_same(payload: bytes, own: bytes) -> bool:
-    """Tell whether two payloads hold the same value, in whatever form."""
+    """Tell whether two payloads hold the same value, in whatever encoding."""
     if payload == own:
         return True
     try:
@@ -209,10 +210,6 @@ def _comparable(content: Content) -> Any:
         case Fields():
             return content.values, content.deadlines
         case Entries():
-            groups = {
-                group.name: (group.delivered, {one.name: sorted(one.pending) for one in group.consumers})
-                for group in content.groups
-            }
-            return content.entries, content.last, groups
+            return content.entries, stream_groups.comparable(content)
         case _:
             return content

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
 from itertools import groupby
@@ -14,50 +14,49 @@ from typing import Any, Final
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
 from balsadb.cli.migration import slices
-from balsadb.cli.migration.importing import show_progress
-from balsadb.cli.migration.rdb_file import Stored, Writer, read_file
-from balsadb.cli.migration.source import SCANNED
+from balsadb.cli.migration.failures import Failures
+from balsadb.cli.migration.progress import show_progress
+from balsadb.cli.migration.rdb_file import Writer, read_file
+from balsadb.cli.migration.selection import EVERYTHING, Selection
+from balsadb.cli.migration.server import SCANNED
+from balsadb.cli.migration.target import Stored, Target
 from balsadb.cli.output import say
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.encoding import Word
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.databases import DATABASES
 from balsadb.kv.rdb.dumping import dump
-from balsadb.kv.rdb.loading import read
-from balsadb.kv.rdb.payload import unseal
-from balsadb.kv.rdb.reader import Reader
 
 GROUP_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of values that are written at a time."""
-WITHOUT_LIMIT: Final = 2**62
-"""What may be in the memory of this command, as it must be there as a whole."""
 
 
-def import_file(path: str, contact: Contact, seconds: float, goes_on: bool) -> None:
-    """Write the keys and functions of a file into a cluster."""
+def import_file(
+    path: str, contact: Contact, seconds: float, goes_on: bool, selection: Selection = EVERYTHING
+) -> bool:
+    """Write the keys and functions of a file into a cluster; return whether all of them came."""
     count = 0
     libraries: list[bytes] = []
-    with show_progress() as progress:
+    failures = Failures()
+    with closing(Target(contact, seconds)) as target, show_progress() as progress:
         task = progress.add_task("copied", total=os.path.getsize(path))
         stored = read_file(Path(path), lambda at: progress.update(task, completed=at), libraries)
         for database, keys in groupby(stored, attrgetter("database")):
-            if database >= DATABASES:
-                raise UsageError(
-                    f"the file has a database {database}; here they go from 0 to {DATABASES - 1}"
-                )
-            with closing(make_clerk(BlockingClerk, contact, seconds, database)) as clerk:
-                if clerk.execute("DBSIZE") and not goes_on:
-                    raise UsageError(
-                        f"database {database} has keys here already; --continue writes to it anyway"
-                    )
-                count += sum(_restore(clerk, group) for group in _groups(keys))
-    say(f"{count:,} keys are here.")
-    with closing(make_clerk(BlockingClerk, contact, seconds, 0)) as clerk:
+            if not selection.takes(database):
+                continue
+            if not goes_on:
+                target.check_empty(selection.target(database), "--continue writes to it anyway")
+            for group in _groups(keys):
+                failed = target.write(selection.target(database), group)
+                failures.add(database, failed)
+                count += len(group) - len(failed)
         for code in libraries:
             try:
-                clerk.execute("FUNCTION", "LOAD", "REPLACE", code)
+                target.clerk(0).execute("FUNCTION", "LOAD", "REPLACE", code)
             except CommandError as error:
-                raise CommandError(f"not copied: the functions: {error}") from None
+                failures.add_other("the functions", str(error))
+    say(f"{count:,} keys are here.")
+    failures.report()
+    return not failures
 
 
 def _groups(keys: Iterator[Stored]) -> Iterator[list[Stored]]:
@@ -70,31 +69,6 @@ def _groups(keys: Iterator[Stored]) -> Iterator[list[Stored]]:
             yield group
             group, size = [], 0
     yield group
-
-
-def _restore(clerk: BlockingClerk, keys: list[Stored]) -> int:
-    small = [stored for stored in keys if len(stored.payload) <= GROUP_BYTES_MAX]
-    pipeline = clerk.pipeline()
-    for stored in small:
-        pipeline.execute("RESTORE", stored.key, stored.date_ms, stored.payload, "REPLACE", "ABSTTL")
-    answers = pipeline.run() if small else []
-    large = [stored for stored in keys if len(stored.payload) > GROUP_BYTES_MAX]
-    large += [one for one, answer in zip(small, answers, strict=True) if isinstance(answer, CommandError)]
-    for stored in large:
-        content = read(Reader(unseal(stored.payload), WITHOUT_LIMIT, WITHOUT_LIMIT))
-        slices.write(content, partial(_run, clerk), stored.key)
-        if stored.date_ms:
-            clerk.execute("PEXPIREAT", stored.key, stored.date_ms)
-    return len(keys)
-
-
-def _run(clerk: BlockingClerk, commands: list[Sequence[Word]]) -> None:
-    pipeline = clerk.pipeline()
-    for command in commands:
-        pipeline.execute(*command)
-    for answer in pipeline.run():
-        if isinstance(answer, Exception):
-            raise answer
 
 
 def export(path: str, contact: Contact, seconds: float) -> None:

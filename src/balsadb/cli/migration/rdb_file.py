@@ -9,8 +9,9 @@ from __future__ import annotations
 import mmap
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import IO, Final, NamedTuple, cast
+from typing import IO, Final, cast
 
+from balsadb.cli.migration.target import Stored
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import VERSION_MAX, seal, write_length, write_string
@@ -28,17 +29,6 @@ _HEADER_BYTES: Final = len(MAGIC) + 4
 _FIRST_WITH_CHECKSUM: Final = 5
 _SUMMED_BYTES: Final = 256 * 1024
 """Bytes of a file that go into its checksum at a time."""
-
-
-class Stored(NamedTuple):
-    """A key of a file."""
-
-    database: int
-    key: bytes
-    date_ms: int
-    """When it expires, in milliseconds since 1970; 0 for never."""
-    payload: bytes
-    """As DUMP answers it."""
 
 
 class _File(Reader):

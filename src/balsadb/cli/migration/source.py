@@ -1,108 +1,138 @@
-"""The Redis from which keys come. What it is asked changes nothing, so it may be asked again."""
+"""The running Redis or Valkey that keys come from: one server, or the masters of a cluster."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeAlias
 
-from balsadb.address import format_address
-from balsadb.client.ask import Line, parse_info
-from balsadb.client.credentials import make_credentials
-from balsadb.client.encoding import Word
-from balsadb.client.servers import find_target
-from balsadb.errors import CommandError, NoServer, OutcomeUnknown
+from balsadb.cli.migration.batches import Command
+from balsadb.cli.migration.login import Login
+from balsadb.cli.migration.server import Counts, Server, SourceError, SourceUnreachable
+from balsadb.cli.migration.stream_groups import Ask
+from balsadb.client.call import Address
+from balsadb.client.tls import from_environment
+from balsadb.errors import CommandError
+from balsadb.kv.slots import SLOTS, key_slot
 
-ANSWER_SECONDS: Final = 60.0
-"""How long it may take to answer, and how long it may be away."""
-RETRY_SECONDS: Final = 0.5
-SCANNED: Final = 512
-"""Keys that it is asked for at a time."""
+_TLS_SECONDS: Final = 2.0
+"""How long to find out whether a port speaks TLS."""
+
+_Slots: TypeAlias = list[tuple[int, int, bytes]]
+"""Ranges of slots, in their order: the first, the last, and the id of their master."""
 
 
 class Source:
-    """One connection to a Redis. Each thread needs its own."""
+    """Threads may share it. A cluster must keep its masters and their slots while it is read."""
 
-    def __init__(self, url: str) -> None:
-        """`url` is one as Redis clients take it, or HOST:PORT."""
-        self._url = url
-        self._target = find_target(url, "the Redis")
-        self._line: Line | None = None
-        self._database = 0
-        self._has_answered = False
-
-    def copy(self) -> Source:
-        """Return another connection."""
-        return Source(self._url)
-
-    @property
-    def name(self) -> str:
-        """Where it is."""
-        return format_address(*self._target.addresses[0])
-
-    def select(self, database: int) -> None:
-        """Ask another database from here on."""
-        if database != self._database:
-            self._database = database
-            self.close()
-
-    def ask(self, *command: Word) -> Any:
-        """Return the answer to a command. Raises CommandError."""
-        (answer,) = self.ask_all([command])
-        if isinstance(answer, CommandError):
-            raise answer
-        return answer
-
-    def ask_all(self, commands: Sequence[Sequence[Word]]) -> list[Any]:
-        """Return the answers to several commands; an error stands among them."""
-        if not commands:
-            return []
-        patient_until = time.monotonic() + ANSWER_SECONDS
-        while True:
+    def __init__(self, login: Login, seconds: float) -> None:
+        """Raises SourceError."""
+        login, first, facts = _reach(login, seconds)
+        self.name = first.name
+        self.servers = [first]
+        self._slots: _Slots = []
+        self._owners: list[Server] = []
+        """By slot."""
+        if facts.get("cluster_enabled") == "1" or "cluster" in (
+            facts.get("redis_mode"),
+            facts.get("server_mode"),
+        ):
             try:
-                if self._line is None:
-                    self._line = self.connect()
-                answers = self._line.ask_all(commands, time.monotonic() + ANSWER_SECONDS)
-                self._has_answered = True
-                return answers
-            except (NoServer, OutcomeUnknown):
-                self.close()
-                if time.monotonic() > patient_until or not self._has_answered:
-                    raise
-                time.sleep(RETRY_SECONDS)
+                self._slots, addresses = _read_slots(first, login.address[0])
+            finally:
+                first.close()
+            masters = {id: Server(replace(login, address=at), seconds) for id, at in addresses.items()}
+            self._owners = [masters[id] for low, high, id in self._slots for _ in range(low, high + 1)]
+            self.servers = list(masters.values())
+            self.name = f"the {len(masters)} shards of the cluster at {first.name}"
+            if len(self._owners) != SLOTS:
+                missing = SLOTS - len(self._owners)
+                raise SourceError(f"the source is a cluster in which {missing:,} slots have no master")
 
-    def databases(self) -> dict[int, int]:
-        """Return the databases with keys, and how many each has."""
-        keyspace = parse_info(self.ask("INFO", "keyspace"))
-        return {
-            int(name.removeprefix("db")): int(facts.partition("keys=")[2].partition(",")[0])
-            for name, facts in keyspace.items()
-        }
+    def server_of(self, key: bytes) -> Server:
+        """Return the server that has a key."""
+        return self._owners[key_slot(key)] if self._owners else self.servers[0]
 
-    def is_replica(self) -> bool:
-        """Tell whether it copies another Redis."""
-        return parse_info(self.ask("INFO", "replication")).get("role") != "master"
+    def asker(self, database: int, key: bytes) -> Ask:
+        """Return what runs commands on the server that has a key."""
+        return partial(self.server_of(key).ask, database)
 
-    def scan(self) -> Iterator[list[bytes]]:
-        """Yield all keys, some at a time; one that moves may come twice."""
-        cursor = b"0"
-        while True:
-            cursor, keys = self.ask("SCAN", cursor, "COUNT", SCANNED)
-            if keys:
-                yield keys
-            if cursor == b"0":
-                return
+    def ask_each(
+        self, database: int, keys: Sequence[bytes], command: Callable[[bytes], Command]
+    ) -> list[Any]:
+        """Return the replies to a command for each key; a refusal is a CommandError among them."""
+        if not self._owners:
+            return self.servers[0].ask_all(database, [command(key) for key in keys])
+        by_server: dict[Server, list[bytes]] = defaultdict(list)
+        for key in keys:
+            by_server[self.server_of(key)].append(key)
+        replies: dict[bytes, Any] = {}
+        for server, own in by_server.items():
+            replies.update(zip(own, server.ask_all(database, [command(key) for key in own]), strict=True))
+        return [replies[key] for key in keys]
 
-    def connect(self) -> Line:
-        """Return a new connection."""
-        target = self._target
-        who = make_credentials(target.username, target.password)
-        line = Line(target.addresses[0], ANSWER_SECONDS, who, target.tls or None)
-        line.ask(["SELECT", self._database], time.monotonic() + ANSWER_SECONDS)
-        return line
+    def databases(self) -> dict[int, Counts]:
+        """Return the databases that have keys."""
+        total: dict[int, Counts] = {}
+        for server in self.servers:
+            for number, counts in server.databases().items():
+                before = total.get(number, Counts(0, 0))
+                total[number] = Counts(before.keys + counts.keys, before.lasting + counts.lasting)
+        return total
+
+    def scan(self, database: int) -> Iterator[list[bytes]]:
+        """Yield all keys, some at a time; one may come twice."""
+        for server in self.servers:
+            yield from server.scan(database)
+
+    def verify(self) -> None:
+        """Raise SourceError unless the data is current, and where it was when the import began."""
+        for server in self.servers:
+            server.verify()
+            if self._owners and (server.is_replica or _read_slots(server, "")[0] != self._slots):
+                raise SourceError("the source is a cluster whose masters or slots have changed")
+            if self._owners and b"->-" in server.ask(0, "CLUSTER", "NODES"):
+                raise SourceError(f"slots are moving from {server.name}; wait until the resharding is over")
 
     def close(self) -> None:
-        """Close the connection; the next question makes another one."""
-        if self._line is not None:
-            self._line.close()
-            self._line = None
+        """Close all connections, which ends calls that other threads wait for."""
+        for server in self.servers:
+            server.close()
+
+
+def _reach(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]:
+    """Return the server at the given address, the login that works, and what INFO says."""
+    server = Server(login, seconds)
+    try:
+        return login, server, server.verify()
+    except SourceUnreachable as error:
+        if login.tls is not None:
+            if "certificate" in str(error):
+                raise SourceError(f"{error}; look at --source-tls-ca and --source-tls-cert") from None
+            raise
+        from balsadb.tls import is_spoken_at  # ssl takes a while to import
+
+        if not is_spoken_at(*login.address, min(seconds, _TLS_SECONDS)):
+            raise
+    if from_environment() is None:
+        raise SourceError(
+            f"the source at {server.name} speaks TLS; write rediss://, "
+            "and give a private CA with --source-tls-ca"
+        )
+    return _reach(login.with_tls(), seconds)  # `--tls-ca` alone serves both sides
+
+
+def _read_slots(server: Server, own_host: str) -> tuple[_Slots, dict[bytes, Address]]:
+    """Return who has which slots, and the addresses of the masters by id."""
+    try:
+        told = server.ask(0, "CLUSTER", "SLOTS")
+    except CommandError as error:
+        raise SourceError(f"the source is a cluster, and does not name its shards: {error}") from None
+    slots: _Slots = []
+    addresses: dict[bytes, Address] = {}
+    for low, high, (host, port, id, *_), *_replicas in sorted(told, key=lambda one: one[0]):
+        addresses[id] = host.decode() if host and host != b"?" else own_host, port
+        slots.append((low, high, id))
+    return slots, addresses

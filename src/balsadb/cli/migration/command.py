@@ -1,0 +1,123 @@
+"""The flags of `balsadb import`."""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated
+
+import typer
+
+from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.failing import FAILED
+from balsadb.cli.flags import Seconds
+from balsadb.cli.signals import stopped_like_ctrl_c
+from balsadb.client.servers import find_target
+from balsadb.errors import UsageError
+
+
+@with_contact
+def import_(
+    source: Annotated[str, typer.Argument(metavar="URL|FILE", show_default=False)],
+    contact: Contact,
+    follow: Annotated[
+        bool, typer.Option("--follow", envvar="BALSADB_FOLLOW", help="Copy what changes, until Ctrl-C.")
+    ] = False,
+    goes_on: Annotated[
+        bool,
+        typer.Option(
+            "--continue",
+            envvar="BALSADB_CONTINUE",
+            help="Make databases that have keys the same as those of the source.",
+        ),
+    ] = False,
+    from_db: Annotated[
+        int | None,
+        typer.Option(
+            envvar="BALSADB_FROM_DB", min=0, help="Only this database.  [default: that of the URL, or all]"
+        ),
+    ] = None,
+    to_db: Annotated[
+        int | None,
+        typer.Option(
+            envvar="BALSADB_TO_DB",
+            min=0,
+            max=15,
+            help="Where it goes.  [default: that of the servers' URL, or the same number]",
+        ),
+    ] = None,
+    source_user: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", envvar="BALSADB_SOURCE_USER", help="Log in to the source as."),
+    ] = None,
+    source_password_file: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            envvar="BALSADB_SOURCE_PASSWORD_FILE",
+            help="File with the source's password, which BALSADB_SOURCE_PASSWORD may also hold.",
+        ),
+    ] = None,
+    source_tls_ca: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", envvar="BALSADB_SOURCE_TLS_CA", help="The CAs of the source's certificate."
+        ),
+    ] = None,
+    source_tls_cert: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", envvar="BALSADB_SOURCE_TLS_CERT", help="The certificate that the source asks for."
+        ),
+    ] = None,
+    source_tls_key: Annotated[
+        str | None, typer.Option(metavar="FILE", envvar="BALSADB_SOURCE_TLS_KEY", help="Its private key.")
+    ] = None,
+    timeout: Seconds = 60.0,
+) -> None:
+    """Copy everything from a running Redis or Valkey, while its clients go on, or from its files.
+
+    A running source and this cluster are compared at the end. Ends with 0 only when everything is here.
+
+    \b
+    balsadb import redis://old:6379
+    balsadb import redis://:password@old:6379 --follow
+    balsadb import rediss://old:6380/5 --to-db 0 --source-tls-ca ca.pem
+    balsadb import dump.rdb
+    """
+    from balsadb.cli.migration import files, importing
+    from balsadb.cli.migration.login import Flags, Login
+    from balsadb.cli.migration.selection import Selection
+    from balsadb.cli.migration.source import Source
+    from balsadb.cli.migration.target import Target
+
+    is_file = _is_file(source)
+    selection = Selection(*_databases(None if is_file else source, contact, from_db, to_db))
+    with stopped_like_ctrl_c():
+        if is_file:
+            is_whole = files.import_file(source, contact, timeout, goes_on, selection)
+        else:
+            flags = Flags(source_user, source_password_file, source_tls_ca, source_tls_cert, source_tls_key)
+            running = Source(Login.of(source, flags), timeout)
+            is_whole = importing.import_(running, Target(contact, timeout), selection, goes_on, follow)
+    if not is_whole:
+        raise typer.Exit(FAILED)
+
+
+def _is_file(source: str) -> bool:
+    is_path = ":" not in source and (os.sep in source or source.endswith(".rdb"))
+    return "://" not in source and (is_path or os.path.isfile(source))
+
+
+def _databases(
+    url: str | None, contact: Contact, only: int | None, into: int | None
+) -> tuple[int | None, int | None]:
+    """Return the one database of the source that is asked for, and where it goes."""
+    if url is not None and (named := find_target(url, "the source")).names_database:
+        if only not in (None, named.database):
+            raise UsageError(f"the URL names database {named.database}, and --from-db {only}")
+        only = named.database
+    if only is None and into is not None:
+        raise UsageError("--to-db takes one database of the source; name it in the URL or with --from-db")
+    if only is not None and into is None and (servers := find_target(contact.servers)).names_database:
+        into = servers.database
+    return only, into

@@ -1,0 +1,64 @@
+"""What an import could not copy. It stops nothing else, and is named at the end."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import Final
+
+from balsadb.cli.output import say
+from balsadb.printable import printable
+
+KEYS_MAX: Final = 10_000
+"""Keys that are remembered. Further failures are only counted."""
+SHOWN: Final = 100
+NAME_BYTES_SHOWN: Final = 200
+
+
+class Failures:
+    """True when something is missing."""
+
+    def __init__(self) -> None:
+        self.keys: dict[tuple[int, bytes], str] = {}
+        """Why, by database of the source and key."""
+        self.more = 0
+        """Failures for which `keys` had no room. Whether their keys have come since is not known."""
+        self._others: list[str] = []
+
+    def __bool__(self) -> bool:
+        return bool(self.keys or self.more or self._others)
+
+    def add(self, database: int, reasons: Mapping[bytes, str]) -> None:
+        """Note keys that did not come, and why."""
+        for key, reason in reasons.items():
+            if len(self.keys) < KEYS_MAX or (database, key) in self.keys:
+                self.keys[database, key] = reason
+            else:
+                self.more += 1
+
+    def add_other(self, what: str, reason: str) -> None:
+        """Note something that is no key, such as "the functions"."""
+        self._others.append(f"{what}: {reason}")
+
+    def forget(self, database: int, keys: Iterable[bytes]) -> None:
+        """Note that keys are tried again."""
+        for key in keys if self.keys else ():
+            self.keys.pop((database, key), None)
+
+    def report(self) -> None:
+        """Print what is missing."""
+        for other in dict.fromkeys(self._others):
+            say(printable(f"not copied: {other}"), error=True)
+        for (database, key), reason in islice(self.keys.items(), SHOWN):
+            name = key[:NAME_BYTES_SHOWN].decode(errors="backslashreplace")
+            name += "..." if len(key) > NAME_BYTES_SHOWN else ""
+            place = f" (database {database})" if database else ""
+            say(printable(f"not copied: {name}{place}: {reason}"), error=True)
+        if self.keys:
+            count = "1 key is" if len(self.keys) == 1 else f"{len(self.keys):,} keys are"
+            shown = f" The first {SHOWN} are named above." if len(self.keys) > SHOWN else ""
+            say(f"{count} not copied.{shown}", error=True)
+        if self.more:
+            say(f"Failures beyond the {KEYS_MAX:,} keys that are remembered: {self.more:,}.", error=True)
+        if self:
+            say("Remove the cause, then run the same command with --continue.", error=True)

@@ -1,0 +1,244 @@
+"""The passes of an import from a running source.
+
+One pass goes through the keys of the source and copies those that are missing here. Another one goes through
+the keys here, in the order in which they lie on disk, and compares each with the source. Keyspace events tell
+what clients change meanwhile, which is copied in between.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from balsadb.cli.migration.copying import Copier, Outcome
+from balsadb.cli.migration.failures import Failures
+from balsadb.cli.migration.following import Follower
+from balsadb.cli.migration.selection import Selection
+from balsadb.cli.migration.server import SCANNED, Counts, SourceUnreachable
+from balsadb.cli.migration.source import Source
+from balsadb.cli.migration.target import Target, is_refusal
+from balsadb.cli.output import say
+from balsadb.client.ask import parse_info
+from balsadb.errors import CommandError
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
+THREADS: Final = 4
+"""How many copy at a time; each waits for the source or the target most of the time."""
+WAITING_MAX: Final = 4 * THREADS
+"""Groups of keys that may wait for them."""
+PASSED_GROUPS: Final = 256
+"""Groups of keys that a pass goes through before it copies what has changed meanwhile."""
+STREAMS_MAX: Final = 100_000
+"""Streams with consumer groups that are remembered. With more a switchover compares everything."""
+NO_FUNCTIONS_BYTES: Final = 10
+"""A dump without functions has only a version and a checksum."""
+
+_Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
+
+
+class Importer:
+    """Copies a source into a cluster. Databases have their numbers in the source."""
+
+    def __init__(self, source: Source, target: Target, selection: Selection) -> None:
+        self.source = source
+        self.failures = Failures()
+        self._target = target
+        self._selection = selection
+        self._followers: list[Follower] = []
+        self._copiers: dict[int, Copier] = {}
+        """By database, for those that have had keys in the source during this import."""
+        self._has_gap = False
+        self._pool = ThreadPoolExecutor(THREADS)
+        self._streams: set[tuple[int, bytes]] = set()
+        """Database and key of streams with consumer groups: XREADGROUP, XACK and XCLAIM cause no events."""
+
+    # ------------------------------------------------------------------------ steps
+
+    def databases(self) -> dict[int, Counts]:
+        """Return those of the selected databases that have keys in the source."""
+        return {n: counts for n, counts in self.source.databases().items() if self._selection.takes(n)}
+
+    def check(self, goes_on: bool) -> None:
+        """Raise before anything is written when the source can't be trusted, or its keys can't come."""
+        self.source.verify()
+        self._target.check_login()
+        for number in [self._selection.target(number) for number in self.databases()]:
+            if not goes_on:
+                advice = "--continue makes it the same as that of the source, and removes what is not there"
+                self._target.check_empty(number, advice)
+
+    def follow(self) -> str:
+        """Note what clients change from here on; return why that can't be, or nothing."""
+        try:
+            for server in self.source.servers:
+                self._followers.append(Follower(server, self._selection.only))
+                self._followers[-1].start()
+        except CommandError as error:
+            self._stop_following()
+            return str(error)
+        return ""
+
+    def copy(self, progress: Progress, is_new: bool = False) -> int:
+        """Copy the keys that are missing here; return how many. `is_new`: all of them are."""
+        work = Copier.copy if is_new else Copier.copy_missing
+        return self._pass(progress, "copied", self.source.scan, work)
+
+    def compare(self, progress: Progress) -> int:
+        """Make the keys that are here what they are there; return how many differed."""
+        return self._pass(progress, "compared", self._scan_here, Copier.sync)
+
+    def may_lack_keys(self) -> bool:
+        """Tell whether the source may have keys or values that no pass has seen and no event has named."""
+        # A replica publishes no events while it resynchronizes.
+        return self.has_gap() or self.is_blind or any(server.is_replica for server in self.source.servers)
+
+    def shortfall(self, count: Callable[[Counts], int]) -> int:
+        """Return how many keys fewer than a count of the source's are here."""
+        return sum(
+            max(0, count(counts) - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
+            for number, counts in self.databases().items()
+        )
+
+    def catch_up(self) -> int:
+        """Copy what was changed since the last time; return how many keys that were."""
+        count = 0
+        for follower in self._followers:
+            for number, keys in follower.take().items():
+                self._sync(number, _grouped(keys))
+                count += len(keys)
+        return count
+
+    def catch_up_groups(self) -> int:
+        """Copy what consumer groups have done; return how many streams differed."""
+        return sum(
+            self._sync(number, _grouped([key for database, key in self._streams if database == number]))
+            for number in list(self._copiers)
+        )
+
+    @property
+    def is_blind(self) -> bool:
+        """Tell whether only a comparison finds some changes, however well the connections hold."""
+        return not self._followers or len(self._streams) >= STREAMS_MAX
+
+    def has_gap(self) -> bool:
+        """Tell whether events since `forget_gap` may be lost."""
+        for follower in self._followers:
+            self._has_gap |= follower.take_gap()
+        return self._has_gap
+
+    def forget_gap(self) -> None:
+        """Note that a comparison of everything begins."""
+        self.has_gap()
+        self._has_gap = False
+
+    def databases_only_here(self) -> list[int]:
+        """Return the selected databases of the target that have keys, and had none in the source."""
+        keyspace = parse_info(self._target.clerk(0).execute("INFO", "keyspace"))
+        here = {int(name.removeprefix("db")) for name in keyspace}
+        if (only := self._selection.only) is not None:
+            here &= {self._selection.target(only)}
+        return sorted(here - set(map(self._selection.target, self._copiers)))
+
+    def copy_functions(self) -> None:
+        """Copy the libraries of functions, if the source has any."""
+        try:
+            for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
+                if len(payload) > NO_FUNCTIONS_BYTES:
+                    self._target.clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
+        except CommandError as error:
+            if not is_refusal(error):
+                raise
+            if not str(error).startswith("ERR unknown command"):  # there are none before Redis 7.0
+                self.failures.add_other("the functions", str(error))
+
+    def close(self) -> None:
+        """End all connections, and leave the settings of the source as they were."""
+        self._pool.shutdown(wait=False, cancel_futures=True)
+        self._stop_following()
+        self.source.close()
+        self._target.close()
+        self._pool.shutdown()
+
+    # ------------------------------------------------------------------------ parts
+
+    def _stop_following(self) -> None:
+        while self._followers:
+            try:
+                self._followers.pop().stop()
+            except SourceUnreachable as error:
+                say(str(error), error=True)
+
+    def _pass(
+        self, progress: Progress, what: str, scan: Callable[[int], Iterator[list[bytes]]], work: _Work
+    ) -> int:
+        """Go through all databases that have or have had keys in the source; return how many differed."""
+        self.source.verify()
+        counts = {number: counts.keys for number, counts in self.databases().items()}
+        advance = partial(progress.advance, progress.add_task(what, total=sum(counts.values())))
+        differed = 0
+        for number in sorted({*counts, *self._copiers}):
+            groups = scan(number)
+            for rounds, first in enumerate(groups):
+                differed += self._sync(
+                    number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
+                )
+                # No group is in flight, whose older values would overwrite these. Past the keys that there
+                # were, a scan here would go on forever through those that are brought for it.
+                if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
+                    self.catch_up()
+        return differed
+
+    def _scan_here(self, database: int) -> Iterator[list[bytes]]:
+        return _grouped(self._target.clerk(self._selection.target(database)).scan(count=SCANNED))
+
+    def _sync(
+        self,
+        database: int,
+        groups: Iterable[list[bytes]],
+        work: _Work = Copier.sync,
+        done: Callable[[int], None] = lambda _: None,
+    ) -> int:
+        """Have groups of keys copied, some at a time; return how many keys differed."""
+        if database not in self._copiers:
+            into = self._selection.target(database)
+            self._copiers[database] = Copier(self.source, database, self._target, into)
+        waiting: deque[tuple[list[bytes], Future[Outcome]]] = deque()
+        in_flight: set[bytes] = set()
+        differed = 0
+
+        def finish() -> int:
+            keys, future = waiting.popleft()
+            outcome = future.result()
+            in_flight.difference_update(keys)
+            self._note(database, outcome)
+            done(len(keys))
+            return len(outcome.differed)
+
+        for group in groups:
+            # SCAN may name a key twice, and two threads must not write the slices of one key.
+            keys = [key for key in dict.fromkeys(group) if key not in in_flight]
+            in_flight.update(keys)
+            waiting.append((keys, self._pool.submit(work, self._copiers[database], keys)))
+            if len(waiting) == WAITING_MAX:
+                differed += finish()
+        while waiting:
+            differed += finish()
+        return differed
+
+    def _note(self, database: int, outcome: Outcome) -> None:
+        self.failures.forget(database, outcome.keys)
+        self.failures.add(database, outcome.failed)
+        if len(self._streams) < STREAMS_MAX:
+            self._streams.update((database, key) for key in outcome.streams)
+
+
+def _grouped(keys: Iterable[bytes]) -> Iterator[list[bytes]]:
+    rest = iter(keys)
+    while group := list(islice(rest, SCANNED)):
+        yield group

@@ -1,0 +1,82 @@
+"""How to reach the source of an import: its address, password and TLS. None of it is BalsaDB's."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from balsadb.client.call import Address
+from balsadb.client.credentials import Credentials, make_credentials
+from balsadb.client.servers import find_target
+from balsadb.client.tls import Tls, from_environment
+from balsadb.errors import UsageError
+from balsadb.password_file import read_password, read_password_file
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+PASSWORD_VARIABLE: Final = "BALSADB_SOURCE_PASSWORD"
+
+
+@dataclass(frozen=True)
+class Flags:
+    """The flags that begin with `--source-`."""
+
+    user: str | None = None
+    password_file: str | None = None
+    tls_ca: str | None = None
+    tls_cert: str | None = None
+    tls_key: str | None = None
+
+
+@dataclass(frozen=True)
+class Login:
+    """What a connection to the source needs."""
+
+    address: Address
+    credentials: Credentials | None = None
+    tls: SSLContext | None = None
+
+    @classmethod
+    def of(cls, url: str, flags: Flags | None = None) -> Login:
+        """`url` is one as Redis clients take it, or HOST:PORT. Raises UsageError."""
+        flags = flags or Flags()
+        named = find_target(url, "the source")
+        if len(named.addresses) > 1:
+            raise UsageError("the source is one server; the shards of a Redis Cluster are found from any one")
+        password: str | bytes | None = named.password
+        if flags.password_file is not None:
+            password = read_password_file(flags.password_file)
+        elif password is None and (given := os.environ.get(PASSWORD_VARIABLE)):
+            password = read_password(os.fsencode(given), PASSWORD_VARIABLE)
+        if flags.user is not None and password is None:
+            raise UsageError(f"--source-user needs --source-password-file FILE or {PASSWORD_VARIABLE}")
+        if flags.tls_key is not None and flags.tls_cert is None:
+            raise UsageError("--source-tls-key is of no use without --source-tls-cert")
+        has_tls = named.tls or flags.tls_ca is not None or flags.tls_cert is not None
+        credentials = make_credentials(flags.user or named.username, password)
+        return cls(named.addresses[0], credentials, _context(flags) if has_tls else None)
+
+    def with_tls(self) -> Login:
+        """Return the same with TLS, for a source that has turned out to speak it."""
+        return replace(self, tls=_context(Flags()))
+
+
+def _context(flags: Flags) -> SSLContext:
+    """What the flags leave open is as for BalsaDB, whose CA is trusted beside those of this machine."""
+    from balsadb import tls  # ssl takes a while to import
+
+    ours = from_environment() or Tls()
+    context = tls.calling_context()
+    if flags.tls_ca is not None:
+        tls.trust(context, flags.tls_ca, "--source-tls-ca")
+    else:
+        for ca in {tls.SYSTEM, ours.ca}:
+            tls.trust(context, ca, "--tls-ca")
+    if flags.tls_cert is not None:
+        key = flags.tls_key or flags.tls_cert
+        tls.show(context, flags.tls_cert, key, "--source-tls-cert", "--source-tls-key")
+    elif ours.cert is not None:
+        tls.show(context, ours.cert, ours.key or ours.cert, "--tls-cert", "--tls-key")
+    return context

@@ -1,0 +1,121 @@
+"""The consumer groups and counters of a stream, read and written by commands."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Final, TypeAlias
+
+from balsadb.cli.migration.batches import Command
+from balsadb.client.ask import pairs
+from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
+from balsadb.kv.streams import make_id, next_id, show_id
+
+Ask: TypeAlias = Callable[..., Any]
+"""Runs the command that its arguments make, and returns the reply. Raises CommandError."""
+
+PENDING_SLICE: Final = 1_000
+"""Pending entries that are read at a time."""
+
+
+def parse_id(text: bytes) -> bytes:
+    """Return an id that a server has shown."""
+    millis, _, number = text.partition(b"-")
+    return make_id(int(millis), int(number))
+
+
+def after(text: bytes) -> bytes | None:
+    """Return the id after one, or None for the last. Before Redis 6.2 a range can't exclude its start."""
+    id = next_id(parse_id(text))
+    return None if id is None else show_id(id)
+
+
+def read(ask: Ask, key: bytes) -> Entries:
+    """Return all of a stream but its entries."""
+    facts = pairs(ask("XINFO", "STREAM", key))
+    last, deleted = parse_id(facts["last-generated-id"]), parse_id(facts.get("max-deleted-entry-id", b"0-0"))
+    stream = Entries([], last, deleted, facts.get("entries-added", facts["length"]))  # both since Redis 7.0
+    for told in map(pairs, ask("XINFO", "GROUPS", key)):
+        count = told.get("entries-read")
+        group = ReadingGroup(
+            told["name"], parse_id(told["last-delivered-id"]), -1 if count is None else count
+        )
+        _read_consumers(ask, key, group)
+        stream.groups.append(group)
+    return stream
+
+
+def _read_consumers(ask: Ask, key: bytes, group: ReadingGroup) -> None:
+    now = now_ms(ask)
+    consumers = {
+        told["name"]: Consumer(told["name"], now - told["idle"], -1, [])
+        for told in map(pairs, ask("XINFO", "CONSUMERS", key, group.name))
+    }
+    start: bytes | None = b"-"
+    while start is not None and (found := ask("XPENDING", key, group.name, start, "+", PENDING_SLICE)):
+        now = now_ms(ask)
+        for text, name, idle_ms, deliveries in found:
+            id = parse_id(text)
+            group.pending[id] = now - idle_ms if idle_ms >= 0 else 0, deliveries
+            # It may be new, or the nameless owner of what XNACK has released.
+            consumers.setdefault(name, Consumer(name, now, -1, [])).pending.append(id)
+        start = after(found[-1][0])
+    group.consumers.extend(consumers.values())
+
+
+def now_ms(ask: Ask) -> int:
+    """Return the time of a server."""
+    seconds, micros = ask("TIME")
+    return int(seconds) * 1000 + int(micros) // 1000
+
+
+def comparable(stream: Entries) -> object:
+    """Return what two copies of a stream must agree on besides their entries. Times are not among it."""
+    return stream.last, {
+        group.name: (
+            group.delivered,
+            {one.name: {id: group.pending[id][1] for id in one.pending} for one in group.consumers},
+        )
+        for group in stream.groups
+    }
+
+
+def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) -> Iterator[Command]:
+    """Yield the commands that build a stream. Each of `entries` is an id, as it is shown, and the fields."""
+    yield "XGROUP", "CREATE", key, b"", 0, "MKSTREAM"  # the only command that makes an empty stream
+    yield "XGROUP", "DESTROY", key, b""
+    for group in stream.groups:
+        count = ("ENTRIESREAD", group.read) if group.read >= 0 else ()
+        yield "XGROUP", "CREATE", key, group.name, show_id(group.delivered), *count
+        for consumer in group.consumers:
+            yield "XGROUP", "CREATECONSUMER", key, group.name, consumer.name
+    additions: Iterator[tuple[bytes, Command]] = (
+        (parse_id(entry[0]), ("XADD", key, *entry)) for entry in entries
+    )
+    steps = heapq.merge(additions, _claims(key, stream), key=itemgetter(0))
+    is_empty = True
+    for id, of_id in groupby(steps, itemgetter(0)):
+        found = [command for _, command in of_id]
+        if found[0][0] == "XADD":
+            is_empty = False
+            yield from found
+            continue
+        # The entry is pending but trimmed or deleted. XCLAIM takes only entries that exist.
+        yield "XADD", key, show_id(id), b"", b""
+        yield from found
+        yield ("XTRIM", key, "MAXLEN", 0) if is_empty else ("XDEL", key, show_id(id))
+    counters = "ENTRIESADDED", stream.added, "MAXDELETEDID", show_id(stream.deleted)
+    yield "XSETID", key, show_id(stream.last), *counters
+
+
+def _claims(key: bytes, stream: Entries) -> Iterator[tuple[bytes, Command]]:
+    """Yield, in the order of their ids, the commands that give pending entries to their consumers."""
+    owners = [
+        (id, group, one.name) for group in stream.groups for one in group.consumers for id in one.pending
+    ]
+    for id, group, consumer in sorted(owners, key=itemgetter(0)):
+        time_ms, deliveries = group.pending[id]
+        options = "TIME", time_ms, "RETRYCOUNT", deliveries, "FORCE", "JUSTID"
+        yield id, ("XCLAIM", key, group.name, consumer, 0, show_id(id), *options)

@@ -1,0 +1,158 @@
+"""The BalsaDB cluster that an import writes to."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from balsadb.cli.clerk import make_clerk
+from balsadb.cli.contact import Contact, MissingFlags
+from balsadb.cli.migration import slices
+from balsadb.cli.migration.batches import Command, batches, size_of
+from balsadb.client.blocking import BlockingClerk
+from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
+from balsadb.kv.limits import KEY_BYTES_MAX
+from balsadb.kv.rdb.loading import read
+from balsadb.kv.rdb.payload import unseal
+from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.kv.refusals import Refused
+
+BATCH_BYTES: Final = 4 * 1024 * 1024
+"""Bytes of a pipeline or a transaction, unless it has a single command. A longer payload goes in slices."""
+BATCH_COMMANDS: Final = 1_024
+KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
+_PROBE_SECONDS: Final = 2.0
+_UNLIMITED: Final = 2**62
+"""The limits of `RESTORE` protect a node. They do not apply to a value that is decoded here."""
+
+
+class Stored(NamedTuple):
+    """A key with its value."""
+
+    database: int
+    """That of the source."""
+    key: bytes
+    date_ms: int
+    """When it expires, in milliseconds since 1970; 0 for never."""
+    payload: bytes
+    """As DUMP returns it."""
+
+
+class Target:
+    """Threads may share it.
+
+    An outage is waited out for `seconds` and then raises `NotApplied` or `OutcomeUnknown`. It is never taken
+    for a reply. Databases have their numbers in the cluster.
+    """
+
+    def __init__(self, contact: Contact, seconds: float) -> None:
+        self._contact = contact
+        self._seconds = seconds
+        self._clerks: dict[int, BlockingClerk] = {}
+        self._lock = threading.Lock()
+
+    def check_login(self) -> None:
+        """Raise at once when the flags for TLS or the password do not fit; a Clerk would try on."""
+        failures: list[ClientError] = []
+        for address in self._contact.addresses:
+            try:
+                self._contact.ask(address, ["PING"], min(self._seconds, _PROBE_SECONDS))
+            except AuthenticationError as error:
+                refusal = str(error).partition(" ")[2]
+                raise AuthenticationError(f"{error.code} BalsaDB refuses the login: {refusal}") from None
+            except CommandError:
+                return  # this user may not PING
+            except ClientError as error:
+                failures.append(error)
+            else:
+                return
+        if all(isinstance(e, MissingFlags) or "TLS" in str(e) or "certificate" in str(e) for e in failures):
+            raise ClientError(f"BalsaDB can't be reached: {self._contact.no_server(failures)}")
+
+    def check_empty(self, database: int, advice: str) -> None:
+        """Raise UsageError when a database has keys."""
+        if count := self.clerk(database).execute("DBSIZE"):
+            raise UsageError(f"database {database} has {count:,} keys here already. {advice}")
+
+    def clerk(self, database: int) -> BlockingClerk:
+        """Return the Clerk for a database."""
+        with self._lock:
+            if database not in self._clerks:
+                self._clerks[database] = make_clerk(BlockingClerk, self._contact, self._seconds, database)
+            return self._clerks[database]
+
+    def run(self, database: int, commands: Iterable[Command]) -> list[Any]:
+        """Return the replies to commands whose order does not matter; a refusal is a CommandError among them.
+
+        In a pipeline a command that is retried may run after later ones.
+        """
+        replies: list[Any] = []
+        for batch in batches(commands, size_of, BATCH_BYTES, BATCH_COMMANDS):
+            pipeline = self.clerk(database).pipeline()
+            for command in batch:
+                pipeline.execute(*command)
+            replies += pipeline.run()
+            for reply in replies[-len(batch) :]:
+                if isinstance(reply, BalsaError) and not is_refusal(reply):
+                    raise reply
+        return replies
+
+    def write(self, database: int, keys: Sequence[Stored]) -> dict[bytes, str]:
+        """Write or replace keys; return those that can't be written, and why."""
+        failed = {one.key: KEY_TOO_LONG for one in keys if len(one.key) > KEY_BYTES_MAX}
+        small = [one for one in keys if len(one.payload) <= BATCH_BYTES and one.key not in failed]
+        large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
+        restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
+        replies = self.run(database, restores)
+        # RESTORE refuses too many elements, and below feature level 4 the payloads of current servers.
+        large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
+        for one in large:
+            try:
+                content = read(Reader(unseal(one.payload), _UNLIMITED, _UNLIMITED))
+                self.write_slices(database, one.key, slices.of_content(content), one.date_ms)
+            except (BadPayloadError, Refused) as error:
+                failed[one.key] = f"its value can't be read: {error}"
+            except CommandError as error:
+                if not is_refusal(error):
+                    raise
+                failed[one.key] = str(error)
+        return failed
+
+    def write_slices(self, database: int, key: bytes, value: slices.Value, date_ms: int) -> None:
+        """Write or replace a key slice by slice. After a CommandError the key does not exist."""
+        clerk = self.clerk(database)
+        clerk.execute("DEL", key)
+        try:
+            for batch in batches(slices.commands(key, value), size_of, slices.SLICE_BYTES, BATCH_COMMANDS):
+                self._run_in_order(clerk, batch)
+            if date_ms > 0:
+                clerk.execute("PEXPIREAT", key, date_ms)
+        except CommandError:
+            clerk.execute("DEL", key)
+            raise
+
+    def _run_in_order(self, clerk: BlockingClerk, commands: list[Command]) -> None:
+        try:
+            if len(commands) == 1:
+                clerk.execute(*commands[0])
+                return
+            transaction = clerk.transaction()
+            for command in commands:
+                transaction.execute(*command)
+            replies = transaction.run()
+        except UsageError as error:  # an element is too long for a command
+            raise CommandError(str(error)) from None
+        for reply in replies:
+            if isinstance(reply, BalsaError):
+                raise reply
+
+    def close(self) -> None:
+        """Close all connections, which ends calls that other threads wait for."""
+        for clerk in list(self._clerks.values()):
+            clerk.close()
+
+
+def is_refusal(error: BaseException) -> bool:
+    """Tell whether an error concerns one command only, so that others may succeed."""
+    return isinstance(error, CommandError) and not isinstance(error, AuthenticationError)

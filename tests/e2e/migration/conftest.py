@@ -1,0 +1,27 @@
+"""A Redis to come from, and a cluster to go to."""
+
+import pytest
+import redis as redis_py
+
+from balsadb.testing import LocalCluster
+from real_redis import real_redis
+
+
+@pytest.fixture
+def old(tmp_path):
+    with real_redis(tmp_path) as port:
+        yield redis_py.Redis(port=port)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with LocalCluster(nodes=1) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def new(cluster):
+    client = redis_py.Redis.from_url(f"redis://{cluster.servers[0]}")
+    client.flushall()
+    client.function_flush()
+    return client
