@@ -19,6 +19,7 @@ from balsadb.cli.member import command as member
 from balsadb.cli.migration.command import import_
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
+from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.cli.streams import open_standard_streams
 from balsadb.version import __version__, is_compiled
 
@@ -374,18 +375,31 @@ app.command("import")(import_)
 def export(
     file: Annotated[str, typer.Argument(metavar="FILE", show_default=False)],
     contact: Contact,
+    server: Annotated[
+        str | None,
+        typer.Option(
+            "--for",
+            metavar="SERVER",
+            envvar="BALSADB_FOR",
+            help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
+        ),
+    ] = None,
     timeout: Seconds = 60.0,
 ) -> None:
-    """Write all keys and functions into a file that a Redis can start with.
+    """Write all keys and functions into a file that a Redis or Valkey can start with.
 
     Each key is as of the moment at which it is read. For one moment for all, export a restored backup.
 
     \b
     balsadb export dump.rdb
+    balsadb export dump.rdb --for valkey-9.1
     """
     from balsadb.cli.migration.files import export as run
 
-    run(file, contact, timeout)
+    with stopped_like_ctrl_c():
+        is_whole = run(file, contact, timeout, server)
+    if not is_whole:
+        raise typer.Exit(FAILED)
 
 
 app.command()(recover)

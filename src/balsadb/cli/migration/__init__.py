@@ -19,8 +19,5 @@ copying.py        makes some keys here what they are there
 importer.py       passes over all keys
 importing.py      the order of the passes, and the result
 
-Files:
-
-rdb_file.py       reads and writes RDB files
-files.py          `balsadb import FILE` and `balsadb export`
+`files/` has `balsadb import FILE` and `balsadb export`.
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -83,6 +84,8 @@ def import_(
     balsadb import redis://:password@old:6379 --follow
     balsadb import rediss://old:6380/5 --to-db 0 --source-tls-ca ca.pem
     balsadb import dump.rdb
+    balsadb import /var/lib/redis/appendonlydir
+    ssh old cat dump.rdb.gz | balsadb import -
     """
     from balsadb.cli.migration import files, importing
     from balsadb.cli.migration.login import Flags, Login
@@ -104,8 +107,12 @@ def import_(
 
 
 def _is_file(source: str) -> bool:
-    is_path = ":" not in source and (os.sep in source or source.endswith(".rdb"))
-    return "://" not in source and (is_path or os.path.isfile(source))
+    is_named_so = source == "-" or source.endswith(
+        (".rdb", ".aof", ".manifest", ".gz", ".zst", "appendonlydir")
+    )
+    is_path = ":" not in source and (os.sep in source or is_named_so)
+    is_there = os.path.exists(source) and (not os.path.isdir(source) or any(Path(source).glob("*.manifest*")))
+    return "://" not in source and (is_path or is_there)
 
 
 def _databases(

@@ -13,9 +13,8 @@ from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.client.blocking import BlockingClerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.limits import KEY_BYTES_MAX
-from balsadb.kv.rdb.loading import read
-from balsadb.kv.rdb.payload import unseal
-from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.kv.rdb.loading import load_whole
+from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.refusals import Refused
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
@@ -23,8 +22,6 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
 _PROBE_SECONDS: Final = 2.0
-_UNLIMITED: Final = 2**62
-"""The limits of `RESTORE` protect a node. They do not apply to a value that is decoded here."""
 
 
 class Stored(NamedTuple):
@@ -109,7 +106,7 @@ class Target:
         large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
         for one in large:
             try:
-                content = read(Reader(unseal(one.payload), _UNLIMITED, _UNLIMITED))
+                content = load_whole(one.payload)
                 self.write_slices(database, one.key, slices.of_content(content), one.date_ms)
             except (BadPayloadError, Refused) as error:
                 failed[one.key] = f"its value can't be read: {error}"

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import check_items, take_integer
 from balsadb.kv.commands.define import Family
@@ -66,17 +67,24 @@ def _content(space: Keyspace, value: Value) -> Content:
         values = dict(found.items())
         deadlines = {field: found.deadline(field) or 0 for field in values} if found.expires else {}
         return Fields(values, {field: at - space.ahead_ms for field, at in deadlines.items() if at})
-    return _entries(space, Stream(space, value))
+    return stream_content(space, Stream(space, value), _few_items)
 
 
-def _entries(space: Keyspace, stream: Stream) -> Entries:
-    content = Entries(stream.entries.item_range(), stream.last, stream.deleted, stream.added)
+def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
+    check_items(len(tree), b"DUMP", b"XACK first")  # the entries were counted before
+    return tree.item_range()
+
+
+def stream_content(
+    space: Keyspace, stream: Stream, items: Callable[[Tree], list[tuple[bytes, Any]]]
+) -> Entries:
+    """Return all of a stream; `items` reads one of its trees."""
+    content = Entries(items(stream.entries), stream.last, stream.deleted, stream.added)
     for plain in stream.groups:
         group = stream.find_group(plain[NAME])
         assert group is not None
         found = ReadingGroup(plain[NAME], plain[DELIVERED], plain[READ])
-        check_items(len(group.pending), b"DUMP", b"XACK first")
-        for id, (_, delivered_ms, times) in group.pending.item_range():
+        for id, (_, delivered_ms, times) in items(group.pending):
             found.pending[id] = delivered_ms - space.ahead_ms, times
         for plain_consumer in plain[CONSUMERS]:
             ids = group.of_consumer(plain_consumer[WHO], FIRST, LAST, plain_consumer[PENDING])
@@ -113,7 +121,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
         deadline = max(1, ttl + (space.ahead_ms if b"ABSTTL" in options else space.log_time_ms))
         if deadline > INTEGER_MAX:
             return invalid_expire_time(b"restore")
-    _store(space, key, content, deadline)
+    store(space, key, content, deadline)
     return OK
 
 
@@ -140,7 +148,7 @@ def _options(argv: list[bytes]) -> set[bytes]:
 # -------------------------------------------------------------------- storing
 
 
-def _store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
+def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
     """Set a key to a value that expires at a deadline, or never with 0."""
     if isinstance(content, bytes) or space.is_due(deadline):
         value = content if isinstance(content, bytes) else b""

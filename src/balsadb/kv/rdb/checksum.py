@@ -36,9 +36,9 @@ def _row(index: int) -> int:
 _TABLE: Final = [_row(index) for index in range(256)]
 
 
-def checksum(data: bytes) -> int:
-    """Return the CRC-64 of data."""
-    rest, size = _shorten(int.from_bytes(data, "little"), 8 * len(data) + 64)
+def checksum(data: bytes, before: int = 0) -> int:
+    """Return the CRC-64 of data, which may follow bytes whose CRC-64 is `before`."""
+    rest, size = _shorten(int.from_bytes(data, "little") ^ before, 8 * len(data) + 64)
     text = rest.to_bytes(size // 8, "little")
     found = 0
     for byte in text[:-8]:

@@ -7,15 +7,21 @@ from typing import Final
 
 from balsadb.kv.pages import LIST
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, ReadingGroup, Scores
+from balsadb.kv.rdb.loading import VALKEY_HASH
 from balsadb.kv.rdb.packed import write_listpack
-from balsadb.kv.rdb.payload import seal, write_length, write_string
+from balsadb.kv.rdb.payload import VALKEY_VERSION, seal, write_length, write_string
 from balsadb.kv.streams import FIRST, Entry, split_id
 
+OLDEST_VERSION: Final = 9
+"""That of Redis 5 and 6, whose streams have no counters."""
 VERSION: Final = 10
 """That of Redis 7.0."""
 VERSION_WITH_DEADLINES: Final = 12
 """That of Redis 7.4, whose hashes have fields that expire."""
 _STRING, _LIST, _SET, _HASH, _SORTED_SET, _STREAM, _EXPIRING_HASH = 0, 1, 2, 4, 5, 19, 24
+_OLD_STREAM: Final = 15
+PLAIN_TYPES: Final = (_STRING, _LIST, _SET, _HASH, _SORTED_SET)
+"""Those that are the same in all versions."""
 _DOUBLE: Final = struct.Struct("<d")
 _STREAM_NODE_ENTRIES: Final = 100
 """As many entries Redis keeps together."""
@@ -23,7 +29,12 @@ _STREAM_NODE_ENTRIES: Final = 100
 
 def dump(content: Content) -> bytes:
     """Return the payload of a value."""
-    version = VERSION
+    version = VERSION_WITH_DEADLINES if isinstance(content, Fields) and content.deadlines else VERSION
+    return seal(encode(content, version), version)
+
+
+def encode(content: Content, version: int, is_tight: bool = False) -> bytes:
+    """Return the type and the value in an RDB version; `is_tight` is about `packed.DISPUTED_SIZES`."""
     if isinstance(content, bytes):
         parts = [bytes([_STRING]), write_string(content)]
     elif isinstance(content, Elements):
@@ -34,11 +45,10 @@ def dump(content: Content) -> bytes:
         for member, score in content.scores.items():
             parts += [write_string(member), _DOUBLE.pack(score)]
     elif isinstance(content, Fields):
-        version = VERSION_WITH_DEADLINES if content.deadlines else VERSION
-        parts = _fields(content)
+        parts = _valkey_fields(content) if version == VALKEY_VERSION else _fields(content)
     else:
-        parts = _stream(content)
-    return seal(b"".join(parts), version)
+        parts = _stream(content, version >= VERSION, is_tight)
+    return b"".join(parts)
 
 
 def _time(time_ms: int) -> bytes:
@@ -60,17 +70,29 @@ def _fields(content: Fields) -> list[bytes]:
     return parts
 
 
-def _stream(content: Entries) -> list[bytes]:
+def _valkey_fields(content: Fields) -> list[bytes]:
+    parts = [bytes([VALKEY_HASH]), write_length(len(content.values))]
+    for field, value in content.values.items():
+        date = _time(content.deadlines[field]) if field in content.deadlines else b"\xff" * 8
+        parts += [write_string(field), write_string(value), date]
+    return parts
+
+
+def _stream(content: Entries, has_counters: bool, is_tight: bool) -> list[bytes]:
     entries = content.entries
     starts = range(0, len(entries), _STREAM_NODE_ENTRIES)
-    parts = [bytes([_STREAM]), write_length(len(starts))]
+    parts = [bytes([_STREAM if has_counters else _OLD_STREAM]), write_length(len(starts))]
     for start in starts:
-        parts += [write_string(entries[start][0]), _node(entries[start : start + _STREAM_NODE_ENTRIES])]
-    first = entries[0][0] if entries else FIRST
-    parts += [write_length(len(entries)), _id(content.last), _id(first), _id(content.deleted)]
-    parts += [write_length(content.added), write_length(len(content.groups))]
+        parts += [
+            write_string(entries[start][0]),
+            _node(entries[start : start + _STREAM_NODE_ENTRIES], is_tight),
+        ]
+    parts += [write_length(len(entries)), _id(content.last)]
+    if has_counters:
+        parts += [_id(entries[0][0] if entries else FIRST), _id(content.deleted), write_length(content.added)]
+    parts.append(write_length(len(content.groups)))
     for group in content.groups:
-        parts += _group(group)
+        parts += _group(group, has_counters)
     return parts
 
 
@@ -78,7 +100,7 @@ def _id(id: bytes) -> bytes:
     return b"".join(map(write_length, split_id(id)))
 
 
-def _node(entries: list[Entry]) -> bytes:
+def _node(entries: list[Entry], is_tight: bool) -> bytes:
     """Return the listpack of entries, whose ids stand there as differences to the first."""
     millis, number = split_id(entries[0][0])
     shared = entries[0][1][::2]
@@ -90,11 +112,13 @@ def _node(entries: list[Entry]) -> bytes:
         words += [2 if same else 0, own_millis - millis, own_number - number]
         words += pairs[1::2] if same else [len(pairs) // 2, *pairs]
         words.append(len(words) - begin)
-    return write_string(write_listpack(words))
+    return write_string(write_listpack(words, is_tight))
 
 
-def _group(group: ReadingGroup) -> list[bytes]:
-    parts = [write_string(group.name), _id(group.delivered), write_length(group.read & (1 << 64) - 1)]
+def _group(group: ReadingGroup, has_counters: bool) -> list[bytes]:
+    parts = [write_string(group.name), _id(group.delivered)]
+    if has_counters:
+        parts.append(write_length(group.read & (1 << 64) - 1))
     parts.append(write_length(len(group.pending)))
     for id, (delivered_ms, times) in group.pending.items():
         parts += [id, _time(delivered_ms), write_length(times)]

@@ -14,7 +14,7 @@ from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries,
 from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
 from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read_zipmap
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal, version_of
-from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
 from balsadb.kv.streams import FIRST, Entry, make_id, split_id
 
 DEADLINE_MAX: Final = 2**46 - 1
@@ -28,6 +28,8 @@ _GROUPS_MAX: Final = 4_096
 _UNKNOWN: Final = 2**64 - 1
 VALKEY_HASH: Final = 22
 """Valkey's only type of its own. Release candidates of Redis 7.4 gave the number to another form."""
+EXPIRING_HASHES: Final = (VALKEY_HASH, 24, 25)
+"""Types of hashes whose fields may expire."""
 _SINCE_ROBUST: Final = (9, VALKEY_HASH, 26, 27)
 """Types that earlier feature levels refuse."""
 NOBODY: Final = b""
@@ -41,6 +43,11 @@ def load_payload(payload: bytes, level: int) -> Content:
     if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
         raise BadPayloadError("an unknown type")
     return read(Reader(body, level=level))
+
+
+def load_whole(payload: bytes) -> Content:
+    """Return the value of a payload, however large it is. Raises Refused or BadPayloadError."""
+    return read(Reader(unseal(payload), UNLIMITED, UNLIMITED))
 
 
 def load(body: bytes) -> Content:
@@ -222,7 +229,7 @@ def _stream(version: int, reader: Reader) -> Content:
         raise BadPayloadError("entries are missing or in another order")
     stream = Entries(entries, last, deleted, added)
     groups = reader.length()
-    if groups > _GROUPS_MAX:
+    if groups > _GROUPS_MAX and reader.items_max != UNLIMITED:
         raise BadPayloadError("too many groups")
     for _ in range(groups):
         stream.groups.append(_group(version, reader, stream))

@@ -76,6 +76,11 @@ def _back_bytes(size: int, is_tight: bool) -> int:
     return (size.bit_length() + 6) // 7 + (1 if size in DISPUTED_SIZES and not is_tight else 0)
 
 
+def has_disputed_size(text: bytes) -> bool:
+    """Tell whether a string is an element of one of the `DISPUTED_SIZES`."""
+    return len(text) + 5 in DISPUTED_SIZES
+
+
 def write_listpack(elements: list[bytes | int], is_tight: bool = False) -> bytes:
     """Return a listpack; `is_tight` is about `DISPUTED_SIZES`."""
     parts: list[bytes] = []

@@ -11,6 +11,8 @@ from typing import Final
 from balsadb.kv.features import NEWEST
 from balsadb.kv.limits import CHANGE_BYTES_MAX, ITEMS_MAX
 
+UNLIMITED: Final = 2**62
+"""The limits of `RESTORE` protect a node. A command-line tool needs none."""
 _DOUBLE: Final = struct.Struct("<d")
 _INTEGERS: Final = (1, 2, 4)
 """Bytes of an integer that stands for a string, by its code."""
@@ -52,6 +54,10 @@ class Reader:
         found = self._data[self._at : end]
         self._at = end
         return found
+
+    def skip(self, size: int) -> None:
+        """Pass bytes by."""
+        self.take(size)
 
     def number(self, size: int) -> int:
         """Return an unsigned little-endian integer of `size` bytes."""
@@ -103,7 +109,7 @@ class Reader:
             raise BadPayloadError("an unknown form of a string")
         elif code >= 0:
             length = _INTEGERS[code]
-        self.take(length)
+        self.skip(length)
 
     def double(self) -> float:
         """Return a floating-point number of 8 bytes."""

@@ -1,0 +1,81 @@
+"""What each version of Redis and Valkey loads, and a value in that form."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from balsadb.errors import UsageError
+from balsadb.kv.rdb import dumping
+from balsadb.kv.rdb.content import Content, Entries, Fields
+from balsadb.kv.rdb.packed import has_disputed_size
+from balsadb.kv.rdb.payload import VALKEY_VERSION
+from balsadb.kv.streams import FIRST
+
+_NAME: Final = re.compile(r"(redis|valkey)-(\d{1,3})(?:\.(\d{1,3}))?(?:\.\d+)?")
+_CHOOSE: Final = "Say which server is to load the file, as in --for redis-8.8 or --for valkey-9.1"
+
+
+class Encoded(NamedTuple):
+    """A value as it stands in a file."""
+
+    body: bytes
+    """The type and the value; empty when the key is left out."""
+    version: int
+    """The oldest RDB version that has this form."""
+    loss: str = ""
+    """What the form lacks."""
+
+
+class Destination(NamedTuple):
+    """The server that is to load an export. By default: any from Redis 7.0 on, and older ones if possible."""
+
+    name: str = ""
+    version: int = dumping.VERSION
+    """The newest of the RDB versions that we write and it loads."""
+    is_tight: bool | None = None
+    """See `packed.DISPUTED_SIZES`; None where that is not known."""
+
+    @property
+    def has_functions(self) -> bool:
+        """Tell whether it loads functions."""
+        return self.version >= dumping.VERSION
+
+    def encode(self, key: str, content: Content) -> Encoded:
+        """Return a value in the oldest form that keeps it. Raises UsageError when that needs a choice."""
+        version, loss = dumping.OLDEST_VERSION, ""
+        if isinstance(content, Fields) and content.deadlines:
+            if not self.name:
+                problem = "which Redis and Valkey store differently"
+                raise UsageError(f"{key} has fields that expire, {problem}. {_CHOOSE}")
+            if self.version > dumping.VERSION:
+                version = self.version
+            else:
+                content, loss = Fields(content.values, {}), f"its fields will not expire in {self.name}"
+        elif isinstance(content, Entries):
+            if content.groups or content.deleted != FIRST or content.added != len(content.entries):
+                version = min(self.version, dumping.VERSION)  # for its counters, which Redis 6 does not have
+            words = (word for _, fields in content.entries for word in fields)
+            if self.is_tight is None and any(map(has_disputed_size, words)):
+                problem = "has a field or value of a length that versions of Redis store differently"
+                if not self.name:
+                    raise UsageError(f"{key} {problem}. {_CHOOSE}")
+                return Encoded(b"", version, f"it is left out: it {problem}")
+        return Encoded(dumping.encode(content, version, bool(self.is_tight)), version, loss)
+
+
+def parse_destination(text: str | None) -> Destination:
+    """Return what `--for` says. Raises UsageError."""
+    if text is None:
+        return Destination()
+    match = _NAME.fullmatch(text.lower())
+    release = (int(match[2]), int(match[3] or 0)) if match else (0, 0)
+    if match is None or release < ((5, 0) if match[1] == "redis" else (7, 0)):
+        raise UsageError(f"--for {text}: write redis-5 or later, or valkey-7 or later, as in --for redis-6.2")
+    if match[1] == "valkey":
+        version = VALKEY_VERSION if release >= (9, 0) else dumping.VERSION
+        return Destination(text, version, True if release >= (9, 1) else None)
+    if release < (7, 4):
+        return Destination(text, dumping.OLDEST_VERSION if release < (7, 0) else dumping.VERSION, False)
+    is_tight = False if release < (8, 0) else True if release >= (8, 8) else None
+    return Destination(text, dumping.VERSION_WITH_DEADLINES, is_tight)

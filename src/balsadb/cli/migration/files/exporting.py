@@ -1,0 +1,165 @@
+"""`balsadb export FILE`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from functools import partial
+from operator import itemgetter
+from typing import Any, Final
+
+from balsadb.cli.contact import Contact
+from balsadb.cli.migration import slices
+from balsadb.cli.migration.batches import Command, batches
+from balsadb.cli.migration.failures import NAME_BYTES_SHOWN, SHOWN
+from balsadb.cli.migration.files.destinations import Destination, Encoded, parse_destination
+from balsadb.cli.migration.files.rdb_writing import Writer, new_file
+from balsadb.cli.migration.progress import show_progress
+from balsadb.cli.migration.target import BATCH_BYTES, BATCH_COMMANDS, Target
+from balsadb.cli.output import say
+from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
+from balsadb.kv.commands.scans import SCAN_KEYS_MAX
+from balsadb.kv.databases import DATABASES
+from balsadb.kv.rdb import dumping
+from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.rdb.loading import load_whole
+from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal
+from balsadb.printable import printable
+
+_LOADED_BY: Final = {
+    dumping.OLDEST_VERSION: "Redis 5 or later, or Valkey,",
+    dumping.VERSION: "Redis 7.0 or later, or Valkey,",
+    dumping.VERSION_WITH_DEADLINES: "Redis 7.4 or later",
+    VALKEY_VERSION: "Valkey 9 or later",
+}
+_GONE: Final = -2
+"""What PEXPIRETIME returns when there is no such key."""
+
+
+def export(path: str, contact: Contact, seconds: float, server: str | None = None) -> bool:
+    """Write the keys and functions of a cluster into a file for a server; tell whether it has everything."""
+    destination = parse_destination(server)
+    with closing(Target(contact, seconds)) as cluster:
+        cluster.check_login()
+        try:
+            with new_file(path) as writer:
+                work = _Export(cluster, destination, writer)
+                work.run()
+        except OSError as error:
+            raise StorageError(
+                f"{path} was not written: {error.strerror or error}. Remove the cause, then export again"
+            ) from None
+        except (Exception, KeyboardInterrupt) as error:
+            if not isinstance(error, UsageError):
+                say(f"{path} was not written. Remove the cause, then export again.", error=True)
+            raise
+    say(
+        f"{path} has {work.count:,} keys. {server or _LOADED_BY[writer.version]} loads it as its dump.rdb.\n"
+        "Start that server with `appendonly no`: with `appendonly yes` it ignores the file and starts empty."
+    )
+    for loss in work.losses:
+        say(printable(f"not exported: {loss}"), error=True)
+    if work.lost:
+        more = f" The first {SHOWN} of {work.lost:,} losses are named above." if work.lost > SHOWN else ""
+        say(f"The file is incomplete.{more} Remove the cause or change --for, then export again.", error=True)
+    return not work.lost
+
+
+class _Export:
+    def __init__(self, cluster: Target, destination: Destination, writer: Writer) -> None:
+        self._cluster = cluster
+        self._destination = destination
+        self._writer = writer
+        self.count = self.lost = 0
+        self.losses: list[str] = []
+
+    def run(self) -> None:
+        self._add_functions()
+        with show_progress() as progress:
+            for database in range(DATABASES):
+                if total := self._cluster.clerk(database).execute("DBSIZE"):
+                    task = progress.add_task(f"database {database}", total=total)
+                    self._add_database(database, partial(progress.advance, task))
+
+    def _lose(self, what: str, reason: object) -> None:
+        self.lost += 1
+        if self.lost <= SHOWN:
+            self.losses.append(f"{what}: {reason}")
+
+    def _add_functions(self) -> None:
+        [reply] = self._cluster.run(0, [["FUNCTION", "DUMP"]])
+        if isinstance(reply, CommandError):
+            self._lose("the functions", reply)
+        elif records := unseal(reply):
+            if self._destination.has_functions:
+                self._writer.add_records(records, dumping.VERSION)
+            else:
+                self._lose("the functions", f"{self._destination.name} has none")
+
+    def _add_database(self, database: int, advance: Callable[[int], object]) -> None:
+        for keys in self._scan(database):
+            sizes = self._cluster.run(database, [("MEMORY", "USAGE", key) for key in keys])
+            # For a user who may not ask, only the server bounds the replies.
+            sized = [
+                (key, size if isinstance(size, int) else 0) for key, size in zip(keys, sizes, strict=True)
+            ]
+            for batch in batches(sized, itemgetter(1), BATCH_BYTES, BATCH_COMMANDS):
+                replies = self._cluster.run(database, _reads(key for key, _ in batch))
+                for (key, _), payload, date_ms in zip(batch, replies[::2], replies[1::2], strict=True):
+                    self._add_key(database, key, payload, date_ms)
+            advance(len(keys))
+
+    def _scan(self, database: int) -> Iterator[list[bytes]]:
+        """Yield each key once. SCAN returns them in order, and after a failover goes back but never ahead."""
+        cursor: Any = 0
+        last: bytes | None = None
+        while True:
+            cursor, found = self._cluster.clerk(database).execute("SCAN", cursor, "COUNT", SCAN_KEYS_MAX)
+            if found != sorted(found):
+                raise ProtocolError("the server is no BalsaDB: SCAN does not return its keys in order")
+            if keys := [key for key in found if last is None or key > last]:
+                last = keys[-1]
+                yield keys
+            if int(cursor) == 0:
+                return
+
+    def _add_key(self, database: int, key: bytes, payload: bytes | CommandError | None, date_ms: Any) -> None:
+        for reply in (payload, date_ms):
+            if isinstance(reply, CommandError) and (reply is date_ms or reply.code != "ERR"):
+                raise reply
+        if payload is None or date_ms == _GONE:
+            return
+        if isinstance(payload, bytes) and payload[0] in dumping.PLAIN_TYPES:
+            encoded = Encoded(unseal(payload), dumping.OLDEST_VERSION)
+        else:
+            # DUMP refuses what is too large for one reply.
+            content = load_whole(payload) if isinstance(payload, bytes) else self._read_slices(database, key)
+            if content is None:
+                return
+            encoded = self._destination.encode(_shown(database, key), content)
+        if encoded.loss:
+            self._lose(_shown(database, key), encoded.loss)
+        if encoded.body:
+            self._writer.add_key(database, key, date_ms, encoded.body, encoded.version)
+            self.count += 1
+
+    def _read_slices(self, database: int, key: bytes) -> Content | None:
+        """Return a large collection, or None when it has gone meanwhile."""
+        ask = self._cluster.clerk(database).execute
+        kind = ask("TYPE", key).decode()
+        content = None if kind == "none" else slices.read(kind, ask, key)
+        match content:
+            case Elements(elements=items) | Scores(scores=items) | Fields(values=items) if not items:
+                return None
+        return content
+
+
+def _reads(keys: Iterable[bytes]) -> Iterator[Command]:
+    for key in keys:
+        yield "DUMP", key
+        yield "PEXPIRETIME", key
+
+
+def _shown(database: int, key: bytes) -> str:
+    name = key[:NAME_BYTES_SHOWN].decode(errors="backslashreplace")
+    return f"{name} (database {database})" if database else name

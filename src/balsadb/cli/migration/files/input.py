@@ -1,0 +1,158 @@
+"""The bytes of a file from front to back, decompressed, with little of them in memory."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import sys
+import zlib
+from collections.abc import Callable
+from typing import IO, Final
+
+from balsadb.errors import DataError, StorageError
+from balsadb.kv.rdb.checksum import checksum
+from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+CHUNK_BYTES: Final = 256 * 1024
+_GZIP: Final = b"\x1f\x8b"
+_ZSTD: Final = b"\x28\xb5\x2f\xfd"
+_ZSTD_SKIPPED: Final = b"\x2a\x4d\x18"
+"""Bytes 1 to 3 of a frame without data, which pzstd writes first."""
+_ZSTD_WINDOW: Final[dict[int, int]] = {zstd.DecompressionParameter.window_log_max: 31}
+"""What `zstd --long` may use."""
+_STRING_BYTES_MAX: Final = 512 * 1024 * 1024
+"""Redis' own limit. A damaged length must not bring the rest of a large file into memory."""
+
+
+class CutError(BadPayloadError):
+    """A file ends in the middle of something."""
+
+
+class Input(Reader):
+    """Raises CutError at the end, DataError when decompression fails, and StorageError when the disk does."""
+
+    def __init__(self, name: str, file: IO[bytes], advance: Callable[[int], object] = int) -> None:
+        """Begin at the start of a file. `advance` is told how many more of its bytes were read."""
+        super().__init__(b"", UNLIMITED, UNLIMITED)
+        self.name = name
+        self._file = file
+        self._advance = advance
+        self._told = 0
+        self._before = 0
+        """Bytes that have left the buffer."""
+        self._checksum = 0
+        """Of those."""
+        self._captured: list[bytes] | None = None
+        self._captured_from = 0
+        self._stream = _decompressed(file)
+
+    @property
+    def offset(self) -> int:
+        """How many bytes were read, counted after decompression."""
+        return self._before + self._at
+
+    @property
+    def checksum(self) -> int:
+        """The CRC-64 of those bytes."""
+        return checksum(self._data[: self._at], self._checksum)
+
+    @property
+    def at_end(self) -> bool:
+        """Tell whether everything was read."""
+        return not self.peek(1)
+
+    def peek(self, size: int) -> bytes:
+        """Return the next few bytes, or fewer at the end, and stay before them."""
+        while self._at + size > len(self._data) and self._fill():
+            pass
+        return self._data[self._at : self._at + size]
+
+    def take(self, size: int) -> bytes:
+        """Return the next bytes."""
+        end = self._at + size
+        if end <= len(self._data):
+            found = self._data[self._at : end]
+            self._at = end
+            return found
+        if size > _STRING_BYTES_MAX:
+            raise BadPayloadError(f"a string is said to have {size:,} bytes")
+        parts: list[bytes] = []
+        while size > (there := len(self._data) - self._at):
+            parts.append(self.take(there))
+            size -= there
+            self._need_more()
+        return b"".join([*parts, self.take(size)])
+
+    def skip(self, size: int) -> None:
+        """Pass bytes by."""
+        while size > (there := len(self._data) - self._at):
+            size -= there
+            self._at += there
+            self._need_more()
+        self._at += size
+
+    def line(self, size_max: int) -> bytes:
+        """Return the bytes before the next CR LF."""
+        while (end := self._data.find(b"\r\n", self._at, self._at + size_max)) < 0:
+            if len(self._data) - self._at >= size_max:
+                raise BadPayloadError("a line has no end")
+            self._need_more()
+        found = self._data[self._at : end]
+        self._at = end + 2
+        return found
+
+    def capture(self) -> None:
+        """Keep what is read from here on, for `captured`."""
+        self._captured, self._captured_from = [], self._at
+
+    def captured(self) -> bytes:
+        """Return what was read since `capture`."""
+        assert self._captured is not None
+        parts, self._captured = self._captured, None
+        return b"".join([*parts, self._data[self._captured_from : self._at]])
+
+    def damaged(self, problem: object) -> DataError:
+        """Return what to raise for a problem at the current offset."""
+        remedy = "Copy the file again, or have the server write it again"
+        return DataError(self.name, self.offset, f"it is damaged: {problem}", remedy)
+
+    def _need_more(self) -> None:
+        if not self._fill():
+            raise CutError("it ends too early")
+
+    def _fill(self) -> bool:
+        """Let what was read leave the buffer, and add to the rest; tell whether there was more."""
+        try:
+            more = self._stream.read(CHUNK_BYTES)
+        except (EOFError, zlib.error, gzip.BadGzipFile, zstd.ZstdError) as error:
+            raise self.damaged(f"it can't be decompressed ({error})") from None
+        except OSError as error:
+            raise StorageError(f"{self.name} can't be read: {error.strerror or error}") from None
+        if not more:
+            return False
+        self._checksum = self.checksum
+        if self._captured is not None:
+            self._captured.append(self._data[self._captured_from : self._at])
+            self._captured_from = 0
+        self._before += self._at
+        self._data, self._at = self._data[self._at :] + more, 0
+        position = self._file.tell()
+        self._advance(position - self._told)
+        self._told = position
+        return True
+
+
+def _decompressed(file: IO[bytes]) -> IO[bytes] | io.BufferedIOBase:
+    file.seek(0)
+    magic = file.read(len(_ZSTD))
+    file.seek(0)
+    if magic.startswith(_GZIP):
+        return gzip.GzipFile(fileobj=file, mode="rb")
+    if magic == _ZSTD or magic[1:] == _ZSTD_SKIPPED:
+        return zstd.ZstdFile(file, options=_ZSTD_WINDOW)
+    return file

@@ -1,0 +1,247 @@
+"""The keys and functions of an RDB file.
+
+A value stands in a file as in the reply to DUMP, so it need not be decoded to be copied. Where it ends
+follows from its type.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from balsadb.cli.migration.files.input import Input
+from balsadb.cli.migration.target import Stored
+from balsadb.errors import UsageError
+from balsadb.kv.rdb import modules
+from balsadb.kv.rdb.loading import VALKEY_HASH, skip_producers
+from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal
+from balsadb.kv.rdb.reader import BadPayloadError
+
+HEADER_BYTES: Final = 9
+END, DATABASE, MILLISECONDS, FUNCTION = 0xFF, 0xFE, 0xFC, 0xF5
+_SECONDS, _SIZES, _AUX, _FREQUENCY, _IDLE, _MODULE_AUX = 0xFD, 0xFB, 0xFA, 0xF9, 0xF8, 0xF7
+_EARLY_FUNCTION, _SLOT, _SLOT_IMPORT = 0xF6, 0xF4, 0xF3
+_EARLY_MODULE, _MODULE, _ARRAY = 6, 7, 28
+_HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
+_FIRST_WITH_CHECKSUM: Final = 5
+_FORMS: Final = {
+    **dict.fromkeys((0, 9, 10, 11, 12, 13, 16, 17, 20), "s"),
+    **dict.fromkeys((1, 2, 14), "*s"),
+    3: "*so",
+    4: "*ss",
+    5: "*sd",
+    18: "*ls",
+}
+"""By type: (s)tring, (l)ength, (d) for 8 bytes, (o)ld double; * is a count of what follows."""
+_REDIS_FORMS: Final = {**_FORMS, 22: "*lss", 23: "s", 24: "d*lss", 25: "ds"}
+_VALKEY_FORMS: Final = {**_FORMS, VALKEY_HASH: "*ssd"}
+_STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}
+_RELEASED: Final = {22: b"\x18\x01" + bytes(7), 23: b"\x19" + bytes(8)}
+"""What makes the hashes of Redis 7.4's release candidates those of 7.4: another type, and the time from which
+the deadlines of fields count."""
+_SHARD: Final = "The file is one shard of a cluster. Import those of the others with --continue."
+
+
+class Foreign(NamedTuple):
+    """A key whose value BalsaDB can't hold."""
+
+    database: int
+    key: bytes
+    date_ms: int
+    reason: str
+
+
+def is_rdb(source: Input) -> bool:
+    """Tell whether an RDB file comes next, or the beginning of its header."""
+    head = source.peek(HEADER_BYTES)
+    return bool(head) and any(magic.startswith(head[: len(magic)]) for magic in (b"REDIS", b"VALKEY"))
+
+
+class RdbFile:
+    """Read once, by `check` or by `read`, which fill in the attributes. Raises DataError and UsageError."""
+
+    def __init__(self, source: Input) -> None:
+        self.counts: dict[int, int] = {}
+        """Keys, by database."""
+        self.libraries: list[bytes] = []
+        self.scripts: list[bytes] = []
+        self.notes: dict[str, None] = {}
+        """Sentences about what is no key and no function, and is left out."""
+        self.missing: dict[str, str] = {}
+        """Functions that can't come, and why."""
+        self.is_preamble = False
+        """True when it says that it begins an append-only file."""
+        self.is_base = False
+        """True when it says that incremental files follow it."""
+        self._source = source
+        self._version = _read_header(source)
+        self._forms = _VALKEY_FORMS if self._version == VALKEY_VERSION else _REDIS_FORMS
+
+    def check(self) -> None:
+        """Read to the end, with no key or value in memory."""
+        for _ in self._read(False):
+            pass
+
+    def read(self) -> Iterator[Stored | Foreign]:
+        """Yield the keys. The checksum is compared behind the last one."""
+        return self._read(True)
+
+    def _read(self, is_wanted: bool) -> Iterator[Stored | Foreign]:
+        source = self._source
+        database = date_ms = 0
+        try:
+            while (code := source.number(1)) != END:
+                if code == DATABASE:
+                    database = source.length()
+                elif code in (_SECONDS, MILLISECONDS):
+                    date_ms = _read_date(source, code)
+                elif code >= _SLOT_IMPORT:
+                    self._read_other(code)
+                else:
+                    self.counts[database] = self.counts.get(database, 0) + 1
+                    if is_wanted:
+                        yield self._read_key(code, database, date_ms)
+                    else:
+                        source.skip_string()
+                        self._skip_value(code)
+                    date_ms = 0
+            expected = source.checksum
+            # With `rdbchecksum no` a server writes 0.
+            if self._version >= _FIRST_WITH_CHECKSUM and source.number(8) not in (0, expected):
+                raise BadPayloadError("its checksum is wrong")
+        except BadPayloadError as error:
+            raise source.damaged(error) from None
+
+    def _read_other(self, code: int) -> None:
+        source = self._source
+        if code == _AUX:
+            self._read_aux(source.string())
+        elif code == FUNCTION:
+            self.libraries.append(source.string())
+        elif code == _EARLY_FUNCTION:
+            name = source.string().decode(errors="backslashreplace")
+            _skip(source, "s*s")
+            source.skip_string()
+            self.missing[f"the function {name}"] = "it has the form of a release candidate of Redis 7.0"
+        elif code == _MODULE_AUX:
+            self.notes[f"Skipped a record of the module type {modules.skip_record(source)}."] = None
+        elif code == _SLOT_IMPORT and self._version == VALKEY_VERSION:
+            _skip(source, "s*ll")
+            self.notes["Slots were moving to this shard. Import the shard that owned them after it."] = None
+        elif code == modules.KEY_METADATA:
+            for name in modules.skip_key_metadata(source):
+                self.notes[f"Skipped the metadata {name} that a module has attached to keys."] = None
+        elif code == _SLOT:
+            _skip(source, "lll")
+            self.notes[_SHARD] = None
+        elif code == _FREQUENCY:
+            source.skip(1)
+        else:
+            _skip(source, {_SIZES: "ll", _IDLE: "l"}[code])
+
+    def _read_aux(self, name: bytes) -> None:
+        value = self._source.string()
+        if name == b"aof-preamble":
+            self.is_preamble = value == b"1"
+        elif name == b"aof-base":
+            self.is_preamble = self.is_base = value == b"1"
+        elif name == b"lua":
+            self.scripts.append(value)
+        elif name == b"slot-info":
+            self.notes[_SHARD] = None
+
+    def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Foreign:
+        source = self._source
+        key = source.string()
+        if kind in (_MODULE, _ARRAY):
+            return Foreign(database, key, date_ms, self._skip_value(kind))
+        source.capture()
+        self._skip_value(kind)
+        head = bytes([kind]) if self._version == VALKEY_VERSION else _RELEASED.get(kind, bytes([kind]))
+        return Stored(database, key, date_ms, seal(head + source.captured(), self._version))
+
+    def _skip_value(self, kind: int) -> str:
+        """Pass a value by; return why BalsaDB can't hold it, or nothing."""
+        source = self._source
+        if kind in self._forms:
+            _skip(source, self._forms[kind])
+        elif kind in _STREAMS:
+            _skip_stream(source, _STREAMS[kind])
+        elif kind == _MODULE:
+            return f"it has the module type {modules.skip_record(source)}"
+        elif kind == _ARRAY:
+            _skip_array(source)
+            return "BalsaDB has no type array"
+        elif kind == _EARLY_MODULE:
+            raise UsageError(
+                f"{source.name} has a key that a module wrote in a release candidate of Redis 4.0. "
+                "Only that module can tell where it ends; have a later Redis save the file"
+            )
+        else:
+            raise BadPayloadError(f"there is no type {kind} in RDB version {self._version}")
+        return ""
+
+
+def _read_header(source: Input) -> int:
+    match = _HEADER.fullmatch(source.peek(HEADER_BYTES))
+    if match is None:
+        raise source.damaged("it has no version")
+    source.skip(HEADER_BYTES)
+    version = int(match[1] or match[2])
+    if not (version <= VERSION_MAX if match[1] else version == VALKEY_VERSION):
+        raise UsageError(
+            f"{source.name} has RDB version {version}. This BalsaDB reads the files of Redis up to 8.8 and "
+            "Valkey up to 9.1; upgrade it"
+        )
+    return version
+
+
+def _read_date(source: Input, code: int) -> int:
+    if code == _SECONDS:
+        return max(1, source.number(4) * 1000)
+    date_ms = int.from_bytes(source.take(8), "little", signed=True)
+    return 0 if date_ms == -1 else max(1, date_ms)
+
+
+def _skip(source: Input, form: str) -> None:
+    before, star, repeated = form.partition("*")
+    for part in before:
+        _PARTS[part](source)
+    for _ in range(source.length() if star else 0):
+        for part in repeated:
+            _PARTS[part](source)
+
+
+def _skip_old_double(source: Input) -> None:
+    size = source.number(1)
+    source.skip(0 if size >= 253 else size)
+
+
+_PARTS: Final[dict[str, Callable[[Input], object]]] = {
+    "s": Input.skip_string,
+    "l": Input.length,
+    "d": lambda source: source.skip(8),
+    "o": _skip_old_double,
+}
+
+
+def _skip_stream(source: Input, version: int) -> None:
+    _skip(source, "*ss")
+    _skip(source, "lll" if version == 1 else "llllllll")
+    for _ in range(source.length()):
+        _skip(source, "sll*dddl" if version == 1 else "slll*dddl")  # a group and its pending entries
+        for _ in range(source.length()):
+            _skip(source, "sd*dd" if version < 3 else "sdd*dd")  # a consumer
+        if version > 4:
+            _skip(source, "*dd")  # what XNACK has released
+    if version > 3:
+        skip_producers(source)
+
+
+def _skip_array(source: Input) -> None:
+    count = source.length()
+    _skip(source, "*l")  # where ARINSERT goes on, if anywhere
+    for _ in range(count):
+        source.length()  # the index
+        _skip(source, "d" if source.length() in (1, 2) else "s")  # an integer or a double, or a string

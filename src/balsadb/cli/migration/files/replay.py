@@ -1,0 +1,234 @@
+"""Runs the commands of an append-only file in a scratch keyspace, so that only their result is imported.
+
+The keys of a command that can't run there get a *marker* as their value, which holds the reason. It is
+renamed, flushed and overwritten as any value is, and spreads to the keys that commands compute from it. So
+at the end exactly those keys have one whose value is unknown.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from hashlib import sha1
+from typing import Final
+
+from balsadb.cli.migration.failures import Failures
+from balsadb.cli.migration.files.rdb_reading import Foreign, RdbFile
+from balsadb.cli.migration.files.scratch import Scratch
+from balsadb.cli.migration.files.translations import TRANSLATIONS
+from balsadb.cli.migration.target import KEY_TOO_LONG, Stored
+from balsadb.errors import UsageError
+from balsadb.kv.databases import DATABASES
+from balsadb.kv.limits import KEY_BYTES_MAX
+from balsadb.kv.pages import STREAM, Collection
+from balsadb.kv.rdb.content import Content, Entries
+from balsadb.kv.rdb.dumping import dump
+from balsadb.kv.rdb.loading import load_whole
+from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.kv.refusals import Refused
+from balsadb.kv.streams import FIRST, LAST, Stream
+from balsadb.kv.table import lookup
+
+_BLIND: Final = frozenset(
+    b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "
+    b"EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST".split()
+)
+"""Commands that do not look into the values of their keys."""
+_ON_ONE_KEY: Final = frozenset(
+    b"ARDEL ARDELRANGE ARINSERT ARMSET ARRING ARSEEK ARSET VADD VREM VSETATTR".split()
+)
+"""Commands for types that BalsaDB lacks, of which it is known that they change their first key only."""
+_SCRIPTS: Final = (b"EVAL", b"EVALSHA", b"FCALL")
+_NAME_BYTES_SHOWN: Final = 40
+
+
+class Replay:
+    """What can't be attributed to a key goes to `failures`."""
+
+    def __init__(self, scratch: Scratch, failures: Failures) -> None:
+        self._scratch = scratch
+        self._failures = failures
+        self._slots: dict[int, int] = {}
+        """By the number of a database in the file, which may be above 15: that in the scratch keyspace."""
+        self._database = 0
+        self._scripts: dict[bytes, bytes] = {}
+        self._secret = os.urandom(16)
+        """Tells markers from streams."""
+        self._has_markers = False
+        self._reported: set[str] = set()
+
+    def load(self, rdb: RdbFile) -> None:
+        """Take the keys, functions and scripts of an RDB file."""
+        for one in rdb.read():
+            self._select(one.database)
+            if isinstance(one, Foreign):
+                self._mark(one.key, one.reason, one.date_ms)
+            else:
+                self._restore(one.key, one.payload, one.date_ms)
+            self._scratch.step()
+        for code in rdb.libraries:
+            self.run([b"FUNCTION", b"LOAD", b"REPLACE", code])
+        for code in rdb.scripts:
+            self.run([b"SCRIPT", b"LOAD", code])
+
+    def begin_commands(self) -> None:
+        """Be as a new connection is."""
+        self._database = 0
+        self._scratch.space.select(self._slots.get(0, 0))
+
+    def run(self, argv: list[bytes]) -> None:
+        """Run a command whose name is in upper case."""
+        if argv[0] != b"SELECT" and self._database not in self._slots:
+            self._select(self._database)
+        try:
+            if reason := self._inherited(argv):
+                self._fail(argv, reason)
+            else:
+                self._run(argv)
+        except Refused as refused:
+            self._fail(argv, f"{_name(argv)} in the file can't be run: {_text(refused)}")
+        except (IndexError, ValueError):
+            self._fail(argv, f"{_name(argv)} in the file has arguments that BalsaDB does not know")
+        self._scratch.step()
+
+    def counts(self) -> dict[int, int]:
+        """Return how many keys the databases have that have any."""
+        found: dict[int, int] = {}
+        for database in sorted(self._slots):
+            self._select(database)
+            found[database] = len(self._scratch.space)
+        return {database: count for database, count in found.items() if count}
+
+    def keys(self, database: int) -> Iterator[Stored | Foreign]:
+        """Yield the keys of a database."""
+        self._select(database)
+        for key, content, date_ms in self._scratch.items():
+            if (
+                isinstance(content, Entries)
+                and content.entries
+                and (reason := self._reason(content.entries[0][1]))
+            ):
+                yield Foreign(database, key, date_ms, reason)
+            else:
+                yield Stored(database, key, date_ms, dump(content))
+
+    @property
+    def libraries(self) -> list[bytes]:
+        """The code of the libraries of functions."""
+        return [kept.source for kept in self._scratch.space.libraries.kept]
+
+    # ----------------------------------------------------------------- commands
+
+    def _run(self, argv: list[bytes]) -> None:
+        scratch, name = self._scratch, argv[0]
+        if name.startswith(b"X"):
+            scratch.tell_time()
+        if name in TRANSLATIONS:
+            TRANSLATIONS[name](scratch, argv)
+        elif name == b"SELECT":
+            self._select(int(argv[1]))
+        elif name in (b"SWAPDB", b"MOVE", b"COPY"):
+            scratch.run(self._with_slots(argv))
+        elif name in (b"RESTORE", b"RESTORE-ASKING"):
+            self._restore(argv[1], argv[3], 0)
+            if int(argv[2]):
+                is_date = b"ABSTTL" in map(bytes.upper, argv[4:])
+                scratch.run([b"PEXPIREAT" if is_date else b"PEXPIRE", argv[1], argv[2]])
+        elif name == b"SCRIPT":
+            if argv[1].upper() == b"LOAD":
+                self._remember(argv[2])
+        elif name == b"EVALSHA" and argv[1].lower() in self._scripts:
+            scratch.run([b"EVAL", self._scripts[argv[1].lower()], *argv[2:]])
+        else:
+            if name == b"EVAL":
+                self._remember(argv[1])
+            scratch.run(argv)
+
+    def _remember(self, script: bytes) -> None:
+        """Keep a script; the keyspace has room for fewer than Redis."""
+        self._scripts[sha1(script, usedforsecurity=False).hexdigest().encode()] = script
+
+    def _restore(self, key: bytes, payload: bytes, date_ms: int) -> None:
+        try:
+            self._scratch.put(key, load_whole(payload), date_ms)
+        except BadPayloadError as error:
+            self._mark(key, f"its value can't be read: {error}", date_ms)
+        except Refused as refused:
+            self._mark(key, _text(refused), date_ms)
+
+    def _select(self, database: int) -> None:
+        self._scratch.space.select(self._slot(database))
+        self._database = database
+
+    def _slot(self, database: int) -> int:
+        if database not in self._slots:
+            free = set(range(DATABASES)) - set(self._slots.values())
+            if not free:
+                raise UsageError(
+                    f"the append-only file uses more than {DATABASES} databases. Have the server SAVE, and "
+                    "import one database of its dump.rdb at a time with --from-db N --to-db N"
+                )
+            self._slots[database] = database if database in free else max(free)
+        return self._slots[database]
+
+    def _with_slots(self, argv: list[bytes]) -> list[bytes]:
+        places = {b"SWAPDB": [1, 2], b"MOVE": [2]}.get(argv[0])
+        if places is None:
+            places = [at + 1 for at in range(3, len(argv)) if argv[at].upper() == b"DB"]
+        return [b"%d" % self._slot(int(word)) if at in places else word for at, word in enumerate(argv)]
+
+    # ------------------------------------------------------------------ markers
+
+    def _fail(self, argv: list[bytes], reason: str) -> None:
+        """Mark the keys that a command has changed, and report it where they may be others, too."""
+        keys = _keys(argv, without=b"RO")
+        for key in keys:
+            self._mark(key, reason, 0)
+        is_known = argv[0] in TRANSLATIONS or argv[0] in _ON_ONE_KEY or lookup(argv[0]) is not None
+        is_vague = not keys or not is_known or argv[0] in (*_SCRIPTS, b"MSETEX", b"MOVE", b"COPY")
+        if is_vague and _name(argv) not in self._reported:
+            self._reported.add(_name(argv))
+            self._failures.add_other(f"what {_name(argv)} has changed", reason)
+
+    def _mark(self, key: bytes, reason: str, date_ms: int) -> None:
+        if len(key) > KEY_BYTES_MAX:
+            self._failures.add(self._database, {key: KEY_TOO_LONG})
+            return
+        marker: Content = Entries([(LAST, [self._secret, reason.encode()])], LAST, FIRST, 1)
+        self._scratch.put(key, marker, date_ms)
+        self._has_markers = True
+
+    def _inherited(self, argv: list[bytes]) -> str:
+        """Return the reason in a marker that a command would look into, or nothing."""
+        if not self._has_markers or argv[0] in _BLIND:
+            return ""
+        space = self._scratch.space
+        for key in _keys(argv, without=b"OW"):
+            record = space.get(key)
+            if record is not None and isinstance(record[0], Collection) and record[0].kind == STREAM:
+                fields = Stream(space, record[0]).entries.get(LAST)
+                if isinstance(fields, list) and (reason := self._reason(fields)):
+                    return reason
+        return ""
+
+    def _reason(self, fields: list[bytes]) -> str:
+        return fields[1].decode() if fields[0] == self._secret else ""
+
+
+def _keys(argv: list[bytes], without: bytes) -> list[bytes]:
+    """Return the keys of a command, but those that it only reads (RO) or only overwrites (OW)."""
+    command = lookup(argv[0])
+    if command is None:
+        return argv[2:3] if argv[0] == b"MSETEX" else argv[1:2]
+    if argv[0] == b"XGROUP":
+        return argv[2:3]
+    specs = [spec for spec in command.specs if without not in spec.access]
+    return [argv[at] for spec in specs for at in spec.places(argv) if at < len(argv)]
+
+
+def _name(argv: list[bytes]) -> str:
+    return argv[0][:_NAME_BYTES_SHOWN].decode(errors="backslashreplace")
+
+
+def _text(refused: Refused) -> str:
+    return refused.refusal.text.decode(errors="backslashreplace").partition(", with args beginning")[0]

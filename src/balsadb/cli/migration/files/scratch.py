@@ -1,0 +1,186 @@
+"""A keyspace in a temporary directory, in which nothing expires.
+
+Redis expires nothing while it loads an append-only file: a later command may extend a deadline that has long
+passed. So log time stands at 1 here, and dates lie `AHEAD_MS` after it. A deadline that a command has set
+relative to log time is then told from a date by its size, and counts from the moment of the import, as it
+would in Redis.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any, Final
+
+from balsadb.errors import LocalFault, StorageError
+from balsadb.kv.bookkeeping import Bookkeeping, version_of
+from balsadb.kv.commands.dumps import store, stream_content
+from balsadb.kv.commands.numbers import INTEGER_MAX
+from balsadb.kv.delta import DeltaStore
+from balsadb.kv.digests import Digests
+from balsadb.kv.execution import run_inside
+from balsadb.kv.features import NEWEST
+from balsadb.kv.history import History
+from balsadb.kv.keyspace import Keyspace
+from balsadb.kv.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
+from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.records import deadline_of
+from balsadb.kv.refusals import NOT_IN_TRANSACTION, Refused
+from balsadb.kv.reply import Refusal
+from balsadb.kv.sessions import Sessions
+from balsadb.kv.streams import Stream
+from balsadb.kv.tree import Tree
+from balsadb.kv.users import Users
+from balsadb.storage.state import StateStore
+
+AHEAD_MS: Final = 2**45
+"""Some 1,100 years, and half of what the deadline of a field may be."""
+CHECKPOINT_KEYS: Final = 8_192
+CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
+CACHE_BYTES: Final = 4 * 1024 * 1024
+"""For records, and as much for RocksDB's blocks."""
+_PREFIX: Final = "balsadb-import-"
+_SLICE_KEYS: Final = 256
+_NO_BUDGET: Final = -(2**60)
+"""What counts as spent before each command: the budget of a log entry protects nodes, and none is here."""
+
+
+@contextmanager
+def open_scratch(now_ms: int) -> Iterator[Scratch]:
+    """Make one, and remove it afterwards. Also removes those of imports that were killed."""
+    _remove_abandoned()
+    with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory, _locked(Path(directory)):
+        with _on_disk(directory):
+            state = StateStore(f"{directory}/state", block_cache_bytes=CACHE_BYTES)
+        try:
+            yield Scratch(state, now_ms)
+        finally:
+            with suppress(Exception):  # RocksDB repeats an error that was reported
+                state.close()
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _remove_abandoned() -> None:
+    # Only a directory whose maker has had the lock has a state in it.
+    for state in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*/state"):
+        with suppress(OSError), _locked(state.parent):
+            if state.parent.stat().st_uid == os.geteuid():
+                shutil.rmtree(state.parent)
+
+
+@contextmanager
+def _on_disk(directory: str) -> Iterator[None]:
+    try:
+        yield
+    except LocalFault as error:
+        cause = " ".join(str(error.__cause__ or error).split())
+        raise StorageError(
+            f"the append-only file can't be replayed in {directory}: {cause}. "
+            "Set TMPDIR to a directory that has room for the data"
+        ) from None
+
+
+class Scratch:
+    """Its methods work on the database that `space` has selected."""
+
+    def __init__(self, state: StateStore, now_ms: int) -> None:
+        self._state = state
+        self._now_ms = now_ms
+        self._store = DeltaStore(state, 0, CACHE_BYTES)
+        self.space = space = Keyspace(self._store, Digests(), Sessions())
+        space.inside, space.users, space.history = run_inside, Users(), History()
+        space.level, space.ahead_ms = NEWEST, AHEAD_MS
+        space.select(0)
+        self.step()
+
+    def step(self) -> None:
+        """End a command, and write the changes to the disk when they are many."""
+        space, records = self.space, self._store
+        space.index += 1
+        space.spent = _NO_BUDGET
+        space.effects.clear()
+        space.pass_time(1, False)
+        if records.changed_keys >= CHECKPOINT_KEYS or records.changed_bytes >= CHECKPOINT_BYTES:
+            self._write_checkpoint()
+        while records.trim():
+            pass
+
+    def tell_time(self) -> None:
+        """Let the rest of this step see the true time. For streams, which note it and expire nothing."""
+        self.space.pass_time(self._now_ms + AHEAD_MS, False)
+
+    def _write_checkpoint(self) -> None:
+        records, index = self._store, self.space.index
+        checkpoint = records.freeze(Bookkeeping(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
+        with _on_disk(self._state.path):
+            while records.count(checkpoint):
+                pass
+            batch = self._state.batch()
+            for _ in checkpoint.build(batch):
+                pass
+            self._state.write(batch)
+        records.written(checkpoint)
+
+    def run(self, argv: list[bytes]) -> Any:
+        """Run a command and return its reply. Raises Refused."""
+        reply = run_inside(self.space, argv, NOT_IN_TRANSACTION)
+        if isinstance(reply, Refusal):
+            raise Refused(reply)
+        return reply
+
+    def put(self, key: bytes, content: Content, date_ms: int) -> None:
+        """Set a key that expires at a date, or never with 0. Raises Refused."""
+        store(self.space, key, content, min(date_ms + AHEAD_MS, INTEGER_MAX) if date_ms else 0)
+
+    def items(self) -> Iterator[tuple[bytes, Content, int]]:
+        """Yield each key with its value and the date at which it expires."""
+        start: bytes | None = b""
+        while start is not None:
+            keys, start, _ = self.space.slice(start, _SLICE_KEYS)
+            for key in keys:
+                record = self.space.get(key)
+                assert record is not None
+                yield key, self._content(record[0]), self._date(deadline_of(record))
+                self.step()
+
+    def _date(self, deadline: int) -> int:
+        if not deadline:
+            return 0
+        return max(1, deadline - AHEAD_MS) if deadline > AHEAD_MS * 0.99 else self._now_ms + deadline
+
+    def _content(self, value: Value) -> Content:
+        """Return a value, however large; DUMP has limits."""
+        if isinstance(value, bytes):
+            return value
+        assert isinstance(value, Collection)
+        tree = Tree(self.space, value)
+        if value.kind in (LIST, SET):
+            return Elements(value.kind, [item[value.kind == LIST] for item in all_items(tree)])
+        if value.kind == SORTED_SET:
+            return Scores(dict(all_items(tree)))
+        if value.kind == HASH:
+            values = dict(all_items(tree))
+            expiring = {field: found for field, found in values.items() if isinstance(found, list)}
+            values.update({field: found[0] for field, found in expiring.items()})
+            return Fields(values, {field: self._date(found[1]) for field, found in expiring.items()})
+        return stream_content(self.space, Stream(self.space, value), all_items)
+
+
+def all_items(tree: Tree) -> list[tuple[Any, Any]]:
+    """Return the keys and values of a tree; None stands for those that it does not have."""
+    return [item for keys, values in tree.chunks(0, len(tree)) for item in zip_longest(keys, values)]

@@ -1,0 +1,215 @@
+"""Commands in append-only files that BalsaDB lacks, or runs otherwise than a Redis that loads the file.
+
+A server logs a command only when it has changed something, so conditions such as NX and IFEQ were met.
+Each function raises Refused, IndexError or ValueError when it can't do its command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from balsadb.cli.migration.files.scratch import Scratch
+from balsadb.kv.commands import streams
+from balsadb.kv.commands.numbers import INTEGER_MAX
+from balsadb.kv.rdb.loading import NOBODY
+from balsadb.kv.streams import DELIVERED, NAME, Group, Stream
+from balsadb.kv.tree import ABSENT
+
+_KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
+"""What becomes of pending entries when their entry is deleted, since Redis 8.2."""
+_EXPIRING: Final = {b"EX": b"HEXPIRE", b"PX": b"HPEXPIRE", b"EXAT": b"HEXPIREAT", b"PXAT": b"HPEXPIREAT"}
+
+
+def _options(words: list[bytes], sizes: dict[bytes, int]) -> dict[bytes, list[bytes]]:
+    """Return options with their arguments. A negative size -n stands for a count of groups of n words."""
+    found: dict[bytes, list[bytes]] = {}
+    at = 0
+    while at < len(words):
+        name = words[at].upper()
+        if name not in sizes:
+            raise ValueError(name)
+        start, size = (
+            (at + 1, sizes[name]) if sizes[name] >= 0 else (at + 2, -sizes[name] * int(words[at + 1]))
+        )
+        at = start + size
+        if size < 0 or at > len(words):
+            raise ValueError(name)
+        found[name] = words[start:at]
+    return found
+
+
+def _expiry(options: dict[bytes, list[bytes]]) -> list[bytes]:
+    return [word for name in (*_EXPIRING, b"KEEPTTL") if name in options for word in (name, *options[name])]
+
+
+_WRITING: Final = {
+    **dict.fromkeys((*_EXPIRING, b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"), 1),
+    **dict.fromkeys((b"NX", b"XX", b"FNX", b"FXX", b"GET", b"KEEPTTL"), 0),
+}
+
+# --------------------------------------------------------------------- strings
+
+
+def _set(scratch: Scratch, argv: list[bytes]) -> None:
+    options = _options(argv[3:], _WRITING)
+    conditions = [name for name in (b"NX", b"XX") if name in options]
+    scratch.run([*argv[:3], *conditions, *_expiry(options)])
+
+
+def _msetex(scratch: Scratch, argv: list[bytes]) -> None:
+    expiry = _expiry(_options(argv[2 + 2 * int(argv[1]) :], _WRITING))
+    for at in range(2, 2 + 2 * int(argv[1]), 2):
+        scratch.run([b"SET", argv[at], argv[at + 1], *expiry])
+
+
+# ---------------------------------------------------------------------- hashes
+
+
+def _fields(fields: list[bytes]) -> list[bytes]:
+    return [b"FIELDS", b"%d" % len(fields), *fields]
+
+
+def _hsetex(scratch: Scratch, argv: list[bytes]) -> None:
+    key, options = argv[1], _options(argv[2:], {**_WRITING, b"FIELDS": -2})
+    pairs = options.get(b"FIELDS", [])
+    fields = pairs[::2]
+    kept = scratch.run([b"HPEXPIRETIME", key, *_fields(fields)]) if b"KEEPTTL" in options else []
+    scratch.run([b"HSET", key, *pairs])
+    for field, date_ms in zip(fields, kept, strict=False):
+        if date_ms >= 0:
+            scratch.run([b"HPEXPIREAT", key, b"%d" % date_ms, *_fields([field])])
+    for name in _EXPIRING.keys() & options:
+        scratch.run([_EXPIRING[name], key, *options[name], *_fields(fields)])
+
+
+def _hpexpireat(scratch: Scratch, argv: list[bytes]) -> None:
+    """Since Redis 8.4 the condition may stand behind the fields."""
+    options = _options(argv[3:], {b"NX": 0, b"XX": 0, b"GT": 0, b"LT": 0, b"FIELDS": -1})
+    fields = options.pop(b"FIELDS", [])
+    scratch.run([*argv[:3], *options, *_fields(fields)])
+
+
+def _hgetdel(scratch: Scratch, argv: list[bytes]) -> None:
+    scratch.run([b"HDEL", argv[1], *argv[4:]])
+
+
+# --------------------------------------------------------------------- streams
+
+_TRIMMING: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0, b"IDMP": 2, b"IDMPAUTO": 1}
+
+
+def _xadd(scratch: Scratch, argv: list[bytes]) -> None:
+    """XADD and XTRIM. The server has made an approximate threshold exact, and ignores LIMIT in the file."""
+    key, at = argv[1], 2
+    policy, threshold = _KEEP, list[bytes]()
+    while at < len(argv) and ((name := argv[at].upper()) in _TRIMMING or name in _POLICIES):
+        if name in _POLICIES:
+            policy = name
+        elif name in (b"MAXLEN", b"MINID"):
+            at += argv[at + 1] in (b"=", b"~")
+            threshold = [name, argv[at + 1]]
+        at += 1 + _TRIMMING.get(name, 0)
+    if argv[0] == b"XADD":
+        scratch.run([b"XADD", key, *argv[at:]])
+    elif at < len(argv) or not threshold:
+        raise ValueError
+    if threshold and streams.find(scratch.space, key) is not None:
+        _trim(streams.own(scratch.space, key), threshold, policy)
+
+
+def _trim(stream: Stream, threshold: list[bytes], policy: bytes) -> None:
+    by_length = threshold[0] == b"MAXLEN"
+    count = (
+        len(stream) - int(threshold[1]) if by_length else stream.entries.rank(streams.take_id(threshold[1]))
+    )
+    if policy == _KEEP:
+        stream.trim(count)
+        return
+    at = 0
+    while count > 0 and at < len(stream):
+        id = stream.entries.at(at)[0]
+        if _release(stream, id, policy):
+            stream.entries.pop(id)
+            count -= 1
+        else:
+            at += 1
+            count -= not by_length
+
+
+def _groups(stream: Stream) -> list[Group]:
+    return [group for plain in stream.groups if (group := stream.find_group(plain[NAME])) is not None]
+
+
+def _release(stream: Stream, id: bytes, policy: bytes) -> bool:
+    """Do with the pending entries of an id what a policy says; tell whether its entry may be deleted."""
+    if policy == _DELETE:
+        for group in _groups(stream):
+            group.acknowledge(id)
+    if policy != _ACKNOWLEDGED:
+        return True
+    return all(id <= one.plain[DELIVERED] and one.pending.get(id) is ABSENT for one in _groups(stream))
+
+
+def _own_group(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
+    scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])  # refuses a group that is not there
+    stream = streams.own(scratch.space, argv[1])
+    group = stream.find_group(argv[2])
+    assert group is not None
+    return stream, group
+
+
+def _deleting(words: list[bytes]) -> tuple[bytes, list[bytes]]:
+    options = _options(words, {**dict.fromkeys(_POLICIES, 0), b"IDS": -1})
+    ids = [streams.take_id(word) for word in options.pop(b"IDS", [])]
+    return next(iter(options), _KEEP), ids
+
+
+def _xdelex(scratch: Scratch, argv: list[bytes]) -> None:
+    policy, ids = _deleting(argv[2:])
+    if streams.find(scratch.space, argv[1]) is not None:
+        stream = streams.own(scratch.space, argv[1])
+        for id in ids:
+            if _release(stream, id, policy):
+                stream.delete(id)
+
+
+def _xackdel(scratch: Scratch, argv: list[bytes]) -> None:
+    policy, ids = _deleting(argv[3:])
+    stream, group = _own_group(scratch, argv)
+    for id in ids:
+        if group.acknowledge(id) and _release(stream, id, policy):
+            stream.delete(id)
+
+
+def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
+    options = _options(argv[4:], {b"IDS": -1, b"RETRYCOUNT": 1, b"FORCE": 0})
+    stream, group = _own_group(scratch, argv)
+    for id in map(streams.take_id, options.get(b"IDS", [])):
+        former = group.pending.get(id)
+        if former is ABSENT and (b"FORCE" not in options or stream.entries.get(id) is ABSENT):
+            continue
+        times = 0 if former is ABSENT else former[2]
+        times = {b"SILENT": max(0, times - 1), b"FATAL": INTEGER_MAX}.get(argv[3].upper(), times)
+        times = int(options[b"RETRYCOUNT"][0]) if b"RETRYCOUNT" in options else times
+        group.take_consumer(NOBODY, scratch.space.log_time_ms)
+        group.deliver(id, NOBODY, scratch.space.ahead_ms, times)
+
+
+def _nothing(scratch: Scratch, argv: list[bytes]) -> None:
+    """For commands that change no data that BalsaDB keeps."""
+
+
+TRANSLATIONS: Final[dict[bytes, Callable[[Scratch, list[bytes]], None]]] = {
+    b"SET": _set,
+    b"MSETEX": _msetex,
+    b"HSETEX": _hsetex,
+    b"HPEXPIREAT": _hpexpireat,
+    b"HGETDEL": _hgetdel,
+    b"XADD": _xadd,
+    b"XTRIM": _xadd,
+    b"XDELEX": _xdelex,
+    b"XACKDEL": _xackdel,
+    b"XNACK": _xnack,
+    **dict.fromkeys((b"XCFGSET", b"XIDMPRECORD", b"PING", b"PUBLISH", b"SPUBLISH", b"REPLCONF"), _nothing),
+}
