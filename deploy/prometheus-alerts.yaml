@@ -207,3 +207,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't make backups"
           description: "Its --backup-dir is missing, full, or not the server's to write; balsadb doctor says which. Another node with such a directory makes them meanwhile."
+
+      - alert: BalsadbBackupTooOld
+        # The limit is twice --backup-every.
+        expr: min by (job) (balsadb_backup_age_seconds) > max by (job) (balsadb_backup_age_limit_seconds > 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest good backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          description: "Backups fail or hang on all nodes. Take one now with balsadb backup; balsadb doctor and the logs say why."
+
+      - alert: BalsadbNoGoodBackup
+        expr: max by (job) (balsadb_uptime_seconds > balsadb_backup_age_limit_seconds and balsadb_backup_age_limit_seconds > 0) unless on (job) balsadb_backup_age_seconds
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} should make backups and has none"
+          description: "No node has made or found a good one since it started. Take one now with balsadb backup; balsadb doctor and the logs say why."

@@ -18,8 +18,21 @@ def serving() -> Iterator[dict[str, str]]:
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
     host, port = server.get_host_and_port()
-    variables = {
-        "AWS_ENDPOINT_URL": f"http://{host}:{port}",
+    variables = variables_for(f"http://{host}:{port}")
+    try:
+        # What an earlier server of this process has stored is still there.
+        reset = Request(f"{variables['AWS_ENDPOINT_URL']}/moto-api/reset", method="POST")
+        urlopen(reset, timeout=10).close()
+        client(variables).create_bucket(Bucket="backups")
+        yield variables
+    finally:
+        server.stop()
+
+
+def variables_for(endpoint: str) -> dict[str, str]:
+    """Return the variables that lead to a server and nowhere else."""
+    return {
+        "AWS_ENDPOINT_URL": endpoint,
         "AWS_ACCESS_KEY_ID": "key",
         "AWS_SECRET_ACCESS_KEY": "secret",
         "AWS_DEFAULT_REGION": "us-east-1",
@@ -29,14 +42,6 @@ def serving() -> Iterator[dict[str, str]]:
         "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
         "AWS_MAX_ATTEMPTS": "1",
     }
-    try:
-        # What an earlier server of this process has stored is still there.
-        reset = Request(f"{variables['AWS_ENDPOINT_URL']}/moto-api/reset", method="POST")
-        urlopen(reset, timeout=10).close()
-        client(variables).create_bucket(Bucket="backups")
-        yield variables
-    finally:
-        server.stop()
 
 
 def client(variables: dict[str, str]):

@@ -328,3 +328,27 @@ def test_the_advice_for_nodes_that_end_again_names_a_section_of_the_manual():
     page, section = MANUAL.split(", ", 1)
     assert f"\n## {section[1:-1]}\n" in (Path(__file__).parents[2] / page).read_text()
     assert MANUAL in only(diagnose([silent(1), silent(2), silent(3)]), Severity.BROKEN).remedy
+
+
+@pytest.mark.parametrize(
+    ("ages_ms", "uptime_ms", "problems"),
+    [
+        ((9_000_000, 7_200_000), 9_000_000, []),
+        ((10_800_000, -1), 5, ["the newest good backup is 3.0 h old, and should be at most 2.0 h"]),
+        ((-1, -1), 7_200_000, []),
+        ((-1, -1), 9_000_000, ["there is no good backup after 2.5 h"]),
+    ],
+)
+def test_the_age_of_the_newest_good_backup_of_any_node_is_judged(ages_ms, uptime_ms, problems):
+    scheduled = {"backup_age_limit_ms": 7_200_000, "uptime_ms": uptime_ms}
+    answers = [well(node, cluster_backup_age_ms=age, **scheduled) for node, age in enumerate(ages_ms, 1)]
+    findings = diagnose([*answers, well(3)])
+    assert [one.problem for one in findings if one.severity == Severity.WARNING] == problems
+
+
+def test_old_backups_that_take_room_are_a_note():
+    finding = only(diagnose([well(1, backup_retention="it keeps versions"), well(2), well(3)]), Severity.NOTE)
+    assert (finding.problem, finding.remedy) == (
+        "old backups of node 1 still take room",
+        "it keeps versions.",
+    )

@@ -1,21 +1,24 @@
 """backup --verify, restore and inspect in this process: what they print, and with which status they end."""
 
 import json
+import re
 import socket
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+import msgspec
 import pytest
 from fake_node import FakeNode
-from state_kit import CLUSTER_TEXT, RECORDS, NodeDirectory, bookkeeping, command, make_state
+from state_kit import CLUSTER, CLUSTER_TEXT, RECORDS, NodeDirectory, bookkeeping, command, make_state
 
 import s3_server
-from balsadb.cli.backup import find_http_ports
+from balsadb.cli.backup_source import find_http_ports
 from balsadb.cli.contact import Contact
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.features import TYPES
+from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState
 from balsadb.replica.appliers import Appliers, encode_appliers
@@ -200,12 +203,86 @@ def backups(tmp_path):
     return directory
 
 
-def test_of_a_directory_the_newest_whole_backup_is_restored(run, backups, tmp_path):
-    status, out, err = run("restore", backups, "--id", 1, "--data-dir", tmp_path / "d", "--cluster", "1=a:1")
-    assert status == 0, err
+def into(directory):
+    return "--id", 1, "--data-dir", directory, "--cluster", "1=a:1"
+
+
+def save(directory, name, day, index=9, cluster=b"\x11" * 16):
+    """Put a backup of a cluster into a directory."""
+    configuration = encode_configuration(msgspec.structs.replace(CLUSTER, cluster_id=cluster))
+    held = bookkeeping(len(RECORDS), index, configuration=configuration)
+    store = StateStore(str(make_state(directory.parent / name, RECORDS, held)), read_only=True)
+    write_backup(str(directory / name), store, (19_999 + day) * 86_400_000)
+    store.close()
+
+
+def test_when_the_newest_backup_is_damaged_the_one_before_is_offered_and_not_taken(run, backups, tmp_path):
+    status, out, err = run("restore", backups, *into(tmp_path / "d"))
+    assert (status, (tmp_path / "d").exists()) == (1, False)
     assert out.splitlines()[1].split()[:2] == ["2024-10-06", "00:00:00"]
-    assert f"keys of {backups}/2.balsa as of entry 9, which is of " in out
-    assert f"{backups}/3.balsa is damaged" in err
+    assert f"{backups}/3.balsa at offset" in err
+    assert err.endswith(
+        "no other is taken unless you name it.\n"
+        f"  balsadb restore {backups}/2.balsa ...   # cluster 11111111, 4 keys, 2024-10-05 00:00:00 UTC\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "status"),
+    [
+        ("torn.balsa", b"", 1),
+        ("monday", b"BALSBACK and no more", 1),
+        ("unmounted.balsa", None, 1),
+        ("20250101T000000Z-11111111-10.balsa", b"", 1),
+        ("20200101T000000Z-11111111-8.balsa", b"", 0),
+        ("20200101T000000Z-11111111-8.balsa", None, 0),
+        ("20200101T000000Z-22222222-8.balsa", b"", 2),
+        ("README", b"", 0),
+    ],
+)
+def test_a_file_that_may_be_the_newest_backup_is_not_passed_over(
+    run, backups, tmp_path, name, content, status
+):
+    (backups / "3.balsa").unlink()
+    if content is None:
+        (backups / name).symlink_to(tmp_path / "nowhere")
+    else:
+        (backups / name).write_bytes(content)
+    found, out, err = run("restore", backups, *into(tmp_path / "d"))
+    assert (found, (tmp_path / "d").exists()) == (status, not status), err
+    assert (name in err) == (status == 1)
+    assert content is not None or "damaged" not in out + err
+
+
+@pytest.mark.parametrize("other", [b"\x22" * 16, b"\x11" * 15 + b"\x22"])
+def test_restore_does_not_choose_between_clusters(run, backups, tmp_path, other):
+    save(backups, "4.balsa", 4, cluster=other)
+    status, _, err = run("restore", backups, *into(tmp_path / "d"))
+    assert (status, (tmp_path / "d").exists()) == (2, False)
+    assert "has backups of 2 clusters, so name the file" in err
+    assert re.findall(r"balsadb restore \S+/(\S+)", err) == ["4.balsa", "3.balsa"]
+    status, _, err = run("restore", backups, "--at", "2024-10-05", *into(tmp_path / "d"))
+    assert (status, re.findall(r"balsadb restore \S+/(\S+)", err)) == (2, ["2.balsa"])
+
+
+def test_the_newest_backup_is_that_of_the_latest_entry_whatever_the_clock_said(run, backups, tmp_path):
+    save(backups, "0.balsa", 0, index=10)
+    assert "0.balsa as of entry 10" in run("restore", backups, *into(tmp_path / "d"))[1]
+
+
+def test_a_backup_does_not_choose_between_clusters(run, tmp_path):
+    with FakeNode() as one, FakeNode(2) as other:
+        one.facts[b"cluster_id"], other.facts[b"cluster_id"] = b"11" * 16, b"22" * 16
+        status, _, err = run("backup", tmp_path / "new", "--servers", f"{one.server},{other.server}")
+    assert status == 2
+    assert f"different clusters ({one.server} to 11111111, {other.server} to 22222222)" in err
+
+
+def test_entries_that_a_stopped_node_does_not_know_to_be_committed_are_named(run, node, tmp_path):
+    status, out, err = run("restore", node.path, *into(tmp_path / "d"))
+    assert (status, "the 2 keys" in out) == (0, True)
+    assert err.startswith("The last 1 of the log's entries with commands are left out")
+    assert run("restore", node.path, "--at", "1970-01-01T00:00:01.002", *into(tmp_path / "e"))[2] == ""
 
 
 @pytest.mark.slow
@@ -238,6 +315,7 @@ def test_backups_are_listed_and_restored_by_name_from_directories_and_buckets(
         status, here, _ = run("restore", backups, "--list")
         assert (status, here) == run("restore", "s3://backups/db/", "--list")[:2]
         assert [line.split()[-1] for line in here.splitlines()] == ["file", "3.balsa", "2.balsa", "1.balsa"]
+        client.delete_object(Bucket="backups", Key="db/3.balsa")
         for number, what in enumerate(["s3://backups/db/1.balsa", "s3://backups/db", f"{backups}/1.balsa"]):
             to = tmp_path / f"node-{number}"
             status, out, err = run("restore", what, "--id", 1, "--data-dir", to, "--cluster", "1=a:1")

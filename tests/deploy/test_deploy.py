@@ -115,6 +115,34 @@ def test_prometheus_raises_the_alerts_that_fit(up, leader, alerts, tmp_path):
         for name, figures in (("up", up), ("balsadb_leader_id", leader))
         for node, figure in enumerate(figures, 1)
     ]
+    check_alerts(series, alerts, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("ages", "limits", "uptime", "alerts"),
+    [
+        ([7300, 100], [7200, 7200], 9000, set()),
+        ([7300, 9000], [7200, 7200, 0], 60, {"BalsadbBackupTooOld"}),
+        ([], [7200, 0], 9000, {"BalsadbNoGoodBackup"}),
+        ([], [7200, 0], 60, set()),
+        ([], [0, 0], 9000, set()),
+    ],
+    ids=["one is young", "all are old", "none was ever made", "just started", "none is asked for"],
+)
+def test_prometheus_looks_at_the_age_of_the_newest_backup(ages, limits, uptime, alerts, tmp_path):
+    figures = {"backup_age": ages, "backup_age_limit": limits, "uptime": [uptime] * len(limits)}
+    series = [
+        {
+            "series": f'balsadb_{name}_seconds{{job="balsadb", instance="db{node}"}}',
+            "values": f"{figure}+0x10",
+        }
+        for name in figures
+        for node, figure in enumerate(figures[name], 1)
+    ]
+    check_alerts(series, alerts, tmp_path)
+
+
+def check_alerts(series, alerts, tmp_path):
     firing = {
         "expr": 'max by (alertname) (ALERTS{alertstate="firing"})',
         "eval_time": "10m",

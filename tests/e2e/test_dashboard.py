@@ -155,6 +155,13 @@ def test_what_is_under_way_is_told_in_sentences(shared_cluster, opened):
             "can't get past log entry 77. It may have been applied on node 3",
         ),
         ({"stuck_index": 77, "waits_for": "operator"}, "bad", "restart all nodes with --skip-entry 77"),
+        (
+            {"cluster_backup_age_ms": 600_000, "backup_age_limit_ms": 7_200_000},
+            "good",
+            "backup is 10 min old",
+        ),
+        ({"cluster_backup_age_ms": 10_800_000, "backup_age_limit_ms": 7_200_000}, "warn", "it is 3 h old"),
+        ({"uptime_ms": 7_200_001, "backup_age_limit_ms": 7_200_000}, "warn", "There is no good backup"),
         ({"diverged_index": 77}, "bad", "has diverged from the majority at log entry 77"),
         ({"disputed_index": 77, "disputed_nodes": [2, 3]}, "bad", "from nodes 2, 3 since log entry 77"),
         ({"repairs": 1, "repair_age_ms": 5, "repair_diverged_index": 77}, "warn", "diverged at log entry 77"),
@@ -170,7 +177,7 @@ def test_what_is_under_way_is_told_in_sentences(shared_cluster, opened):
         ),
     ],
 )
-def test_failed_commands_and_differing_states_are_in_the_headline(
+def test_failed_commands_differing_states_and_backups_are_in_the_headline(
     shared_cluster, opened, facts, level, sentence
 ):
     node = shared_cluster.nodes[1]

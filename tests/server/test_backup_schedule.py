@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import os
 from contextlib import asynccontextmanager
@@ -12,9 +13,10 @@ import pytest
 
 import s3_server
 from balsadb.kv.reply import Refusal
-from balsadb.server.observability.backups import Unavailable
+from balsadb.server.observability.backups import Hung, Unavailable, run_process
 from balsadb.server.runtime.backup_schedule import PATIENCE_LOOKS, BackupSchedule, Report, read_report
-from balsadb.storage.saved_backups import Outcome, find_saved
+from balsadb.storage.backup_listing import find_saved
+from balsadb.storage.saved_backups import Outcome
 from server.lone_node import lone_node
 from server.test_http import ask
 
@@ -24,14 +26,15 @@ HOUR = 3_600_000
 class Place:
     """Node 2 of a cluster that node 1 leads, with a clock that tests set."""
 
-    def __init__(self, newest_ms: int = 0) -> None:
+    def __init__(self, newest_ms: int = 0, every_ms: int = HOUR) -> None:
         self.now_ms, self.wall = 10 * HOUR, 1_700_000_000_000
         self.leader, self.ready = 1, True
         self.others: list[Report] = []
         self.newest_ms, self.problem = newest_ms, ""
+        self.hangs = False
         self.ran: list[str] = []
         clock = SimpleNamespace(monotonic_ms=lambda: self.now_ms, wall_ms=lambda: self.wall)
-        self.schedule = BackupSchedule(self, clock, self.status, self.ask, "/backups", HOUR, 3)
+        self.schedule = BackupSchedule(self, clock, self.status, self.ask, "/backups", every_ms, 3)
         self.schedule._run = self.run
 
     def status(self):
@@ -44,8 +47,11 @@ class Place:
     async def copy(self):
         yield SimpleNamespace(path="/copy")
 
-    async def run(self, what, *words):
+    async def run(self, what, *words, stall_seconds):
         self.ran.append(what)
+        self.stall_seconds = stall_seconds
+        if self.hangs and what == "save":
+            raise Hung("it hangs")
         if self.problem:
             raise Unavailable(self.problem)
         return Outcome(newest_ms=self.newest_ms) if what == "check" else Outcome(path="/x", length=7, index=9)
@@ -139,6 +145,50 @@ def test_a_problem_is_told_and_the_directory_tried_again():
     place.now_ms += HOUR
     assert place.look() == 1
     assert place.schedule.problem == ""
+
+
+def test_a_node_whose_backup_hung_stands_back_and_knows_the_age_of_the_others():
+    place = Place()
+    place.hangs = True
+    assert place.look(3) == 0
+    assert (place.schedule.problem, place.schedule.busy, place.ran) == ("it hangs", False, ["check", "save"])
+    place.others = [report(3, age_ms=5)]
+    place.look()
+    place.others, place.now_ms = [], place.now_ms + 10
+    assert (place.schedule.age_ms, place.schedule.cluster_age_ms) == (-1, 15)
+    place.hangs, place.now_ms = False, place.now_ms + HOUR
+    assert place.look() == 1
+
+
+def test_a_place_that_may_only_be_slow_gets_more_time():
+    place = Place(every_ms=1_000)
+    place.hangs = True
+    limits = []
+    for _ in range(7):
+        place.look()
+        limits.append(place.stall_seconds)
+        place.now_ms += 1_000
+    assert limits == [10, 20, 40, 80, 160, 300, 300]
+
+
+def test_a_member_that_is_busy_for_ever_is_not_waited_for():
+    place = Place()
+    place.others = [report(3, busy=True)]
+    assert place.look() == 0
+    place.now_ms += HOUR - 1
+    assert place.look() == 0
+    place.now_ms += 1
+    assert place.look() == 1
+
+
+@pytest.mark.slow
+def test_a_process_that_hangs_on_a_file_is_ended(tmp_path):
+    pipe = tmp_path / "20200101T000000Z-5f3a91bc-9.balsa"
+    os.mkfifo(pipe)  # to open it waits for a writer
+    with pytest.raises(Hung, match="made no progress and was ended"):
+        asyncio.run(run_process("check", str(tmp_path), "5f3a91bc", "0", stall_seconds=2))
+    with pytest.raises(OSError, match=os.strerror(errno.ENXIO)):  # there is no reader any more
+        os.open(pipe, os.O_WRONLY | os.O_NONBLOCK)
 
 
 def test_nothing_is_made_of_a_node_that_is_behind():

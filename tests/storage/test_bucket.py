@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import sys
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -14,8 +15,9 @@ import s3_server
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.storage import backup_places, bucket
 from balsadb.storage.backup import open_backup, verify_backup
+from balsadb.storage.backup_listing import find_saved
 from balsadb.storage.bucket import Bucket
-from balsadb.storage.saved_backups import check, find_saved, save
+from balsadb.storage.saved_backups import check, save
 
 CLUSTER = "5f3a91bc"
 PLACE = "s3://backups/of/one"
@@ -50,6 +52,13 @@ def state(tmp_path):
     return str(make_state(tmp_path / "state", RECORDS))
 
 
+@contextmanager
+def writing(url: str, name: str):
+    upload = Bucket(url).upload(name, 1)
+    yield upload
+    upload.complete()
+
+
 def at(monkeypatch, seconds: int) -> None:
     clock = SimpleNamespace(time_ns=lambda: seconds * 10**9)
     monkeypatch.setattr("balsadb.storage.saved_backups.time", clock)
@@ -58,7 +67,7 @@ def at(monkeypatch, seconds: int) -> None:
 @pytest.mark.slow
 def test_backups_of_a_cluster_are_kept_counted_and_found_as_in_a_directory(state, objects, monkeypatch):
     for other in ("s3://backups/of", PLACE):
-        with Bucket(other).writing("20200101T000000Z-00000000-1.balsa", 1) as file:
+        with writing(other, "20200101T000000Z-00000000-1.balsa") as file:
             file.write(b"of another cluster")
     for second in range(4):
         at(monkeypatch, 1_700_000_000 + second)
@@ -80,7 +89,7 @@ def test_backups_of_a_cluster_are_kept_counted_and_found_as_in_a_directory(state
 @pytest.mark.slow
 def test_an_object_is_sent_in_parts_and_read_bit_by_bit(objects, server):
     pieces = [bytes([number]) * 1_000_003 for number in range(20)]
-    with Bucket("s3://backups").writing("big", 1) as file:
+    with writing("s3://backups", "big") as file:
         for piece in pieces:
             file.write(piece)
             assert len(file._waiting) < bucket.PART_BYTES_MIN
@@ -89,7 +98,7 @@ def test_an_object_is_sent_in_parts_and_read_bit_by_bit(objects, server):
     with open_backup("s3://backups/big") as file:
         assert [file.read(1_000_003) for _ in pieces] == pieces
         assert file.read(1) == b""
-    with Bucket("s3://backups").writing("whole parts", 1) as file:
+    with writing("s3://backups", "whole parts") as file:
         file.write(bytes(bucket.PART_BYTES_MIN))
     head = s3_server.client(server).head_object(Bucket="backups", Key="whole parts")
     assert head["ETag"].endswith('-1"')
@@ -105,25 +114,28 @@ def test_what_is_not_what_was_sent_goes_and_the_older_ones_stay(state, objects, 
     def damaged(file, path, after_block):
         raise DataError(path, 12, "a block fails its checksum", "Use another backup")
 
-    for verify, sentence in (
-        (damaged, "fails its checksum"),
-        (lambda file, path, after_block: None, "is not what is there"),
-    ):
+    for verify in (damaged, lambda file, path, after_block: None):
         monkeypatch.setattr(backup_places, "read_backup", verify)
-        with pytest.raises((DataError, StorageError), match=sentence):
+        with pytest.raises(StorageError, match="is not what is there"):
             save(state, PLACE, CLUSTER, 1)
         assert objects() == before
 
 
-def test_an_object_that_breaks_off_is_not_there(objects):
-    def break_off():
-        with Bucket(PLACE).writing("half", 1) as file:
-            file.write(b"x" * bucket.PART_BYTES_MIN)
-            raise ValueError("broken")
-
-    with pytest.raises(ValueError, match="broken"):
-        break_off()
+def test_an_upload_that_is_aborted_is_not_there(objects):
+    upload = Bucket(PLACE).upload("half", 1)
+    upload.write(b"x" * bucket.PART_BYTES_MIN)
+    upload.abort()
     assert objects() == []
+
+
+@pytest.mark.slow
+def test_a_bucket_with_versions_says_that_removing_frees_nothing(state, server):
+    assert save(state, PLACE, CLUSTER, 1).retention == ""
+    s3_server.client(server).create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    assert (
+        "keeps versions, so removing old backups frees no space"
+        in save(state, "s3://locked", CLUSTER, 1).retention
+    )
 
 
 @pytest.mark.slow

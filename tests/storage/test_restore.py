@@ -1,11 +1,12 @@
 """A node of a new cluster out of a backup (rule M4), and nothing at all when it can't be made whole."""
 
+import os
 import shutil
 
 import pytest
 from state_kit import CLUSTER_TEXT, RECORDS, bookkeeping, fingerprint, make_state, start
 
-from balsadb.errors import BalsaError, DataError, StorageError, UsageError
+from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.bookkeeping import encode_bookkeeping
 from balsadb.kv.deadlines import make_hint
 from balsadb.kv.lua import Library
@@ -21,6 +22,7 @@ from balsadb.storage.meta import decode_meta
 from balsadb.storage.restore import restore
 from balsadb.storage.state import StateDirectory, StateStore
 from balsadb.storage.wal import Wal, WalOptions
+from installed import lacks
 
 NEW_TEXT = "4=d:1,5=e:1,6=f:1"
 
@@ -232,26 +234,43 @@ class FailingFiles(OsFiles):
 
 
 @pytest.mark.slow
-def test_a_restore_that_stops_anywhere_leaves_nothing_or_what_no_node_starts_on(file, tmp_path):
+def test_a_restore_that_fails_anywhere_leaves_nothing(file, tmp_path):
     counting = FailingFiles(0)
     run(file, tmp_path / "whole", files=counting)
-    outcomes = set()
     for step in range(1, counting.steps + 1):
         directory = tmp_path / f"failed at {step}"
         with pytest.raises(StorageError, match="the disk is gone"):
             run(file, directory, files=FailingFiles(step))
-        names = {place.name for place in directory.iterdir()} if directory.exists() else set()
-        if names <= {"LOCK"}:
-            outcomes.add("empty")
-            run(file, directory)  # can be repeated
-        elif "META" in names:
-            outcomes.add("whole")  # only the last sync is missing
-            assert start(directory, 4, NEW_TEXT).index == 9
-        else:
-            outcomes.add("refused")
-            with pytest.raises(BalsaError):
-                start(directory, 4, NEW_TEXT)
-    assert outcomes == {"empty", "refused", "whole"}
+        assert {place.name for place in directory.glob("*")} <= {"LOCK"}
+
+
+def test_no_node_starts_on_a_restore_that_was_killed_before_its_last_rename(file, tmp_path):
+    run(file, tmp_path / "d")
+    (tmp_path / "d" / "restoring").mkdir()
+    (tmp_path / "d" / "META").rename(tmp_path / "d" / "restoring" / "META")
+    with pytest.raises(UsageError, match="has not finished; wait for it, or run it again"):
+        start(tmp_path / "d", 4, NEW_TEXT)
+    run(file, tmp_path / "d")
+    assert start(tmp_path / "d", 4, NEW_TEXT).index == 9
+
+
+def test_what_root_restores_belongs_to_the_owner_of_the_directory(file, tmp_path):
+    if os.geteuid():
+        lacks("root")
+    (tmp_path / "d").mkdir()
+    os.chown(tmp_path / "d", 10001, 10002)
+    with pytest.raises(StorageError):
+        run(file, tmp_path / "d", files=FailingFiles(3))
+    assert (tmp_path / "d" / "LOCK").stat().st_uid == 10001
+    run(file, tmp_path / "d")
+    assert {(one.stat().st_uid, one.stat().st_gid) for one in (tmp_path / "d").rglob("*")} == {(10001, 10002)}
+
+
+@pytest.mark.patches
+def test_records_that_the_state_has_lost_are_noticed(file, tmp_path, monkeypatch):
+    monkeypatch.setattr("balsadb.storage.restore.stored_name", lambda key: b"all the same")
+    with pytest.raises(StorageError, match="what was written is not what is there"):
+        run(file, tmp_path / "d")
 
 
 def test_the_leavings_of_a_killed_restore_are_replaced(file, tmp_path):

@@ -10,12 +10,13 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from state_kit import RECORDS, make_state
+from state_kit import RECORDS, bookkeeping, make_state
 
 from balsadb.errors import StorageError
 from balsadb.storage import backup_places, saved_backups
 from balsadb.storage.backup import BLOCK_BYTES
-from balsadb.storage.saved_backups import check, find_saved, main, save
+from balsadb.storage.backup_listing import find_saved
+from balsadb.storage.saved_backups import check, main, save
 from balsadb.storage.state import StateStore
 
 CLUSTER = "5f3a91bc"
@@ -146,8 +147,36 @@ def test_a_backup_that_may_not_be_read_is_not_taken_for_a_damaged_one(state, dir
         raise PermissionError(13, "Permission denied")
 
     monkeypatch.setattr("balsadb.storage.backup.open", refuse, raising=False)
-    with pytest.raises(StorageError, match="could not open: Permission denied"):
-        find_saved(directory)
+    (found,) = find_saved(directory)
+    assert isinstance(found.failure, StorageError)
+    assert "could not open: Permission denied" in str(found.failure)
+
+
+def test_a_backup_that_is_not_whole_does_not_count_as_the_newest(state, directory, monkeypatch):
+    for second in (1, 2, 9):
+        at(monkeypatch, 1_700_000_000 + second)
+        save(state, directory, CLUSTER, 5)
+    at(monkeypatch, 1_700_000_003)  # the last one is of the future
+    path = f"{directory}/{names(directory)[1]}"
+    os.truncate(path, os.path.getsize(path) - 1)
+    assert check(directory, CLUSTER, 0).newest_ms == 1_700_000_001_000
+    assert check(directory, CLUSTER, 0, 1, 1_700_000_001_000).newest_ms == 0
+
+
+def test_a_backup_of_another_cluster_stays_whatever_its_name(state, directory, tmp_path, monkeypatch):
+    other = make_state(tmp_path / "other", RECORDS, bookkeeping(len(RECORDS), configuration=b""))
+    paths = []
+    for second, copy in enumerate((str(other), state, state)):
+        at(monkeypatch, 1_700_000_000 + second)
+        paths.append(save(copy, directory, CLUSTER, 1).path)
+    assert [os.path.exists(path) for path in paths] == [True, False, True]
+
+
+def test_parts_go_before_the_free_space_is_judged(directory):
+    open(f"{directory}/.{CLUSTER}-1-{os.getpid()}.part", "w").close()
+    with pytest.raises(StorageError, match="less is free"):
+        check(directory, CLUSTER, 2**60, 1)
+    assert names(directory) == []
 
 
 def test_a_backup_rests_three_times_as_long_as_it_works(tmp_path, directory, monkeypatch):

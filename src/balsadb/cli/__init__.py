@@ -5,7 +5,8 @@
     shell/       a prompt, and commands from a pipe
     migration/   keys from a Redis, or from its files, and back
     observe.py   status and digest: one question to every server
-    backup.py    backup and restore: the state of a node becomes a file, and a file a node
+    backup.py    the state of a node becomes a file; backup_source.py fetches it
+    restore.py   a file becomes a node; backup_choice.py says which of several
     inspect.py   what a data directory holds
     member/      member and transfer: changes of the members and of the leader
     recover/     one node of a cluster without a majority goes on alone
@@ -14,6 +15,7 @@
     demo.py      a cluster of real processes, and its leader
     sim.py       simulated clusters by seed
     failing.py   how a command fails: a sentence and a status
+    all_or_nothing.py   how backup and restore end when they fail, hang or are stopped
     signals.py   SIGTERM and SIGHUP clean up as Ctrl-C does
 
 Exit status: 0 success, 1 the operation failed, 2 wrong usage; `sim`, and a server that stops itself, have

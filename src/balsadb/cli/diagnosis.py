@@ -425,6 +425,24 @@ def _backups(cluster: Cluster) -> Iterator[Finding]:
                 f"node {node} can't make backups: {facts['backup_problem']}",
                 "Another node with --backup-dir makes them, if there is one. This one tries again by itself.",
             )
+    for (sentence,), nodes in _alike(cluster, "backup_retention").items():
+        yield Finding(Severity.NOTE, f"old backups of {_nodes(nodes)} still take room", f"{sentence}.")
+
+
+def _backup_age(cluster: Cluster) -> Iterator[Finding]:
+    told = [facts for _, facts in _facts(cluster)]
+    scheduled = [facts for facts in told if facts.get("backup_age_limit_ms")]
+    if not scheduled:
+        return
+    limit_ms = max(facts["backup_age_limit_ms"] for facts in scheduled)
+    ages_ms = (facts.get("cluster_backup_age_ms", facts.get("backup_age_ms", -1)) for facts in told)
+    age_ms = min((age_ms for age_ms in ages_ms if age_ms >= 0), default=-1)
+    remedy = "Take one now with balsadb backup, and look at --backup-dir and for backup-failed in the logs."
+    if age_ms > limit_ms:
+        problem = f"the newest good backup is {_span(age_ms)} old, and should be at most {_span(limit_ms)}"
+        yield Finding(Severity.WARNING, problem, remedy)
+    elif age_ms < 0 and (up_ms := max(facts.get("uptime_ms", 0) for facts in scheduled)) > limit_ms:
+        yield Finding(Severity.WARNING, f"there is no good backup after {_span(up_ms)}", remedy)
 
 
 def _turns(cluster: Cluster) -> Iterator[Finding]:
@@ -530,6 +548,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _absent,
     _silent,
     _unready,
+    _backup_age,
     _backups,
     _disks,
     _turns,
@@ -562,6 +581,12 @@ def _nodes(ids: Sequence[int]) -> str:
 
 def _seconds(ms: float) -> str:
     return f"{ms / 1000:.1f} s" if ms < 10_000 else f"{ms / 1000:.0f} s"
+
+
+def _span(ms: float) -> str:
+    if ms < 120_000:
+        return _seconds(ms)
+    return f"{ms / 60_000:.0f} min" if ms < 7_200_000 else f"{ms / 3_600_000:.1f} h"
 
 
 def _bytes(count: int) -> str:

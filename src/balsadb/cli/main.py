@@ -35,6 +35,15 @@ app = typer.Typer(
 app.add_typer(member.app, name="member")
 Key = Annotated[str, typer.Argument(metavar="KEY", show_default=False)]
 Value = Annotated[str, typer.Argument(metavar="VALUE", show_default=False)]
+Silence = Annotated[
+    float,
+    typer.Option(
+        metavar="SECONDS",
+        envvar="BALSADB_TIMEOUT",
+        min=0.01,
+        help="How long a server may be silent; a disk may hang for twice as long.",
+    ),
+]
 
 
 def main() -> None:
@@ -275,12 +284,7 @@ def backup(
             help="HTTP ports to take it from.  [default: those that the servers name, of followers first]",
         ),
     ] = None,
-    timeout: Annotated[
-        float,
-        typer.Option(
-            metavar="SECONDS", envvar="BALSADB_TIMEOUT", min=0.01, help="How long a server may be silent."
-        ),
-    ] = 90.0,
+    timeout: Silence = 90.0,
     verify: Annotated[
         bool, typer.Option("--verify", envvar="BALSADB_VERIFY", help="Check a file that is there, instead.")
     ] = False,
@@ -300,7 +304,7 @@ def backup(
     from balsadb.cli import backup as commands
 
     if verify:
-        commands.verify(file, as_json)
+        commands.verify(file, timeout, as_json)
     else:
         commands.backup(file, source, contact, timeout, as_json)
 
@@ -342,13 +346,15 @@ def restore(
     only_list: Annotated[
         bool, typer.Option("--list", envvar="BALSADB_LIST", help="Show a directory's backups, and no more.")
     ] = False,
+    timeout: Silence = 90.0,
 ) -> None:
     """Make the data directory of a node of a new cluster from a backup.
 
     Run it once for every node, each time with the same file, and then start all nodes. The new cluster gets
     an id of its own, and nodes of the old one are refused. Of a directory or bucket it shows all backups, and
-    takes the newest that is whole. Of the data directory of a stopped node it takes any moment that the log
-    still reaches, and changes nothing there. It says of which moment the data is.
+    takes the newest. If that is damaged or can't be read, or they are of several clusters, it stops: then
+    name the file. Of the data directory of a stopped node it takes any moment that the log still reaches, and
+    changes nothing there. It says of which moment the data is.
 
     \b
     balsadb restore monday.balsa --id 1 --data-dir /var/lib/balsadb \\
@@ -359,12 +365,12 @@ def restore(
     balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config node-1.toml
     balsadb restore s3://backups/db --config node-1.toml
     """
-    from balsadb.cli import backup as commands
+    from balsadb.cli import restore as commands
 
     if only_list:
-        commands.list_saved(file)
+        commands.list_saved(file, timeout)
         return
-    commands.restore(file, {"id": id, "data_dir": data_dir, "cluster": cluster}, config, at)
+    commands.restore(file, {"id": id, "data_dir": data_dir, "cluster": cluster}, config, at, timeout)
 
 
 app.command("import")(import_)

@@ -17,7 +17,6 @@ import hashlib
 import os
 import struct
 from collections.abc import Callable, Iterator
-from functools import partial
 from itertools import takewhile
 from typing import BinaryIO, Final, Protocol, TypeAlias
 
@@ -38,6 +37,7 @@ from balsadb.messagepack import Decoder
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
 from balsadb.storage import bucket
+from balsadb.storage.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.state import StateStore, is_record
 
 SUFFIX: Final = ".balsa"
@@ -54,6 +54,8 @@ BLOCK_BYTES_MAX: Final = BLOCK_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024
 """No block of strings is longer: a reader takes no more memory for one, whatever a damaged length says."""
 TYPED_BLOCK_BYTES_MAX: Final = 1 << 30
 """The same where there may be collections. A page may have several words of the greatest length."""
+SYNC_BYTES: Final = 256 * 1024 * 1024
+"""A file is synced after so many bytes, so that no single sync takes long enough to look like a hang."""
 
 _HEADER: Final = struct.Struct("<8sIII")
 _BLOCK: Final = struct.Struct("<II")
@@ -126,10 +128,19 @@ def write_backup(
     Raises DataError when the state is damaged, StorageError when it is empty or the file can't be written.
     """
     info = describe(store, created_ms)
+    synced = 0
+
+    def rest() -> None:
+        nonlocal synced
+        if after_block is not None:
+            after_block(file)
+        if file.tell() - synced >= SYNC_BYTES:
+            os.fsync(file.fileno())
+            synced = file.tell()
+
     try:
         with open(path, "xb") as file:
             os.chmod(file.fileno(), 0o600)  # it holds all data of the cluster
-            rest = None if after_block is None else partial(after_block, file)
             summary = write_records(file, store, info, rest)
             file.flush()
             os.fsync(file.fileno())
@@ -343,9 +354,9 @@ class BackupReader:
         return DataError(self._path, offset, problem, _ANOTHER)
 
 
-def verify_backup(path: str) -> Summary:
+def verify_backup(path: str, seconds: float = ANSWER_SECONDS_MAX) -> Summary:
     """Read a whole backup. Raises DataError when it is not sound, StorageError when it can't be read."""
-    with open_backup(path) as file:
+    with open_backup(path, seconds) as file:
         return read_backup(file, path)
 
 
@@ -359,10 +370,10 @@ def read_backup(file: BinaryIO, path: str, after_block: Callable[[], None] | Non
     return reader.summary
 
 
-def open_backup(path: str) -> BinaryIO:
-    """Open a backup in a file or in S3-compatible storage. Raises StorageError."""
+def open_backup(path: str, seconds: float = ANSWER_SECONDS_MAX) -> BinaryIO:
+    """Open a backup in a file, or in a bucket that may be silent for `seconds`. Raises StorageError."""
     if bucket.is_in_bucket(path):
-        return bucket.open_object(path)
+        return bucket.open_object(path, seconds)
     try:
         return open(path, "rb")
     except OSError as error:

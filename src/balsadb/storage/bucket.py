@@ -1,29 +1,28 @@
 """S3-compatible storage: `s3://BUCKET/PREFIX` in the place of a directory for backups.
 
-boto3 does the talking. It finds the server, the region and the keys as every program that uses it does: by
-`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and their like, or by its files. An object is sent in parts while it
-is made, so it is neither in memory nor on the disk, and it appears when the last part has arrived.
+An object is sent in parts while it is made, so it is neither in memory nor on the disk, and it appears when
+the last part has arrived. docs/operations.md lists the permissions that these calls need.
 """
 
 from __future__ import annotations
 
 import io
 import re
-import shlex
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from typing import Any, BinaryIO, Final, Self, cast
+from collections.abc import Callable
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, BinaryIO, Final, cast
 
-from balsadb.errors import StorageError, UsageError
+from balsadb.errors import UsageError
+from balsadb.storage.bucket_client import ANSWER_SECONDS_MAX, BucketClient, BucketError, Incomplete
+from balsadb.storage.bucket_streams import Download, Upload
 
 SCHEME: Final = "s3://"
 PART_BYTES_MIN: Final = 8 * 1024 * 1024
 """Every part but the last has the same length, since some servers insist on it, and 5 MiB at least."""
 PARTS_MAX: Final = 10_000
 """This many parts an object may have."""
-CONNECT_SECONDS_MAX: Final = 10
-ANSWER_SECONDS_MAX: Final = 60
 
 
 def is_in_bucket(path: str) -> bool:
@@ -39,144 +38,87 @@ def split_url(url: str) -> tuple[str, str]:
     return bucket, prefix.rstrip("/")
 
 
-def open_object(url: str) -> BinaryIO:
+def open_object(url: str, seconds: float) -> BinaryIO:
     """Open an object for reading from its beginning to its end. Raises StorageError."""
     directory, _, name = url.rpartition("/")
-    return Bucket(directory).open(name)
+    return Bucket(directory, seconds).open(name)
 
 
 class Bucket:
-    """A bucket, or what lies below a prefix in it, as a directory of backups."""
+    """A bucket, or what lies below a prefix in it, as a directory of backups. Methods raise BucketError."""
 
-    def __init__(self, url: str) -> None:
-        """Raise UsageError when boto3 is not there, or the URL is none."""
+    def __init__(self, url: str, seconds: float = ANSWER_SECONDS_MAX) -> None:
+        """The server may be silent for `seconds`. Raises UsageError without boto3, or for a wrong URL."""
         self.url = url.rstrip("/")
         self._bucket, prefix = split_url(self.url)
         self._prefix = f"{prefix}/" if prefix else ""
-        self._client = _connect(self.url)
+        self._client = BucketClient(self.url, seconds)
 
     def names(self) -> list[str]:
         """Return the names of all objects directly below the prefix."""
-        with self._explained():
-            pages = self._client.get_paginator("list_objects_v2").paginate(
-                Bucket=self._bucket, Prefix=self._prefix, Delimiter="/"
-            )
-            return [
-                item["Key"].removeprefix(self._prefix) for page in pages for item in page.get("Contents", ())
-            ]
+        names: list[str] = []
+        token = None
+        while True:
+            page = self._client.call(self.url, partial(self._page, token))
+            names += [item["Key"].removeprefix(self._prefix) for item in page.get("Contents", ())]
+            if not page.get("IsTruncated"):
+                return names
+            token = page["NextContinuationToken"]
+
+    def _page(self, token: str | None) -> Any:
+        after = {"ContinuationToken": token} if token else {}
+        page = self._client.s3.list_objects_v2(
+            Bucket=self._bucket, Prefix=self._prefix, Delimiter="/", **after
+        )
+        listed = len(page.get("Contents", ())) + len(page.get("CommonPrefixes", ()))
+        no_next = page.get("IsTruncated") and page.get("NextContinuationToken") in (None, "", token)
+        if no_next or listed < page.get("KeyCount", 0):
+            raise Incomplete("the list of objects is incomplete")
+        return page
+
+    def has(self, name: str) -> bool:
+        """Tell whether there is an object, which a list may show only later."""
+        try:
+            with closing(self.open(name)):
+                return True
+        except BucketError as error:
+            if error.status != 404:
+                raise
+        return False
 
     def open(self, name: str) -> BinaryIO:
         """Open an object for reading from its beginning to its end."""
-        with self._explained(name):
-            body = self._client.get_object(Bucket=self._bucket, Key=self._prefix + name)["Body"]
-        return cast(BinaryIO, io.BufferedReader(_Body(self, body)))
+        return cast(BinaryIO, io.BufferedReader(Download(self._client, self._bucket, self._prefix + name)))
 
-    def remove(self, name: str) -> None:
-        """Remove an object, if it is there."""
-        with self._explained():
-            self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+    def upload(self, name: str, bytes_max: int) -> Upload:
+        """Begin an object."""
+        part_bytes = max(PART_BYTES_MIN, bytes_max // PARTS_MAX + 1)
+        return Upload(self._client, self._bucket, self._prefix + name, part_bytes)
 
-    @contextmanager
-    def writing(self, name: str, bytes_max: int) -> Iterator[_Upload]:
-        """Make an object of all that is written, if no exception ends that."""
-        with self._explained():
-            part_bytes = max(PART_BYTES_MIN, bytes_max // PARTS_MAX + 1)
-            with _Upload(self._client, self._bucket, self._prefix + name, part_bytes) as upload:
-                yield upload
+    def remove(self, name: str, *, hasty: bool = False) -> None:
+        """Remove an object, if it is there; `hasty` tries once and briefly."""
+        s3 = self._client.hasty if hasty else self._client.s3
+        delete = partial(s3.delete_object, Bucket=self._bucket, Key=self._prefix + name)
+        self._client.call(self.url, delete, retry=not hasty)
 
-    @contextmanager
-    def _explained(self, name: str = "") -> Iterator[None]:
-        """Make one kind of failure of all that boto3 raises."""
-        from boto3.exceptions import Boto3Error
-        from botocore.exceptions import BotoCoreError, ClientError
+    def abort_uploads(self, suffix: str, is_dead: Callable[[str], bool], idle_seconds: float) -> None:
+        """Abort the uploads of names with a suffix that are known to be dead, or got no part for so long.
 
-        try:
-            yield
-        except (Boto3Error, BotoCoreError, ClientError, OSError) as error:
-            # Without what differs each time: the log says a sentence once, and /metrics has it as a label.
-            text = re.sub(r"(https?://[^/\s\"]+)[^\s\"]*", r"\1", str(error))
-            raise StorageError(f"{self.url}{name and '/'}{name}: {text}") from error
+        It looks at the first thousand, and leaves the rest to the next call.
+        """
+        s3, since = self._client.hasty, datetime.now(UTC) - timedelta(seconds=idle_seconds)
 
+        def is_idle(where: dict[str, str], began: datetime) -> bool:
+            parts = s3.get_paginator("list_parts").paginate(**where).search("Parts[]")
+            return began < since and all(part["LastModified"] < since for part in parts if part)
 
-class _Body(io.RawIOBase):
-    """What is left to be read of an object."""
+        def attempt() -> None:
+            found = s3.list_multipart_uploads(Bucket=self._bucket, Prefix=self._prefix)
+            for upload in found.get("Uploads", ()):
+                name = upload["Key"].removeprefix(self._prefix)
+                where = {"Bucket": self._bucket, "Key": upload["Key"], "UploadId": upload["UploadId"]}
+                ours = name.endswith(suffix) and "/" not in name
+                if ours and (is_dead(name) or is_idle(where, upload["Initiated"])):
+                    s3.abort_multipart_upload(**where)
 
-    def __init__(self, bucket: Bucket, body: Any) -> None:
-        self._bucket, self._body = bucket, body
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        with self._bucket._explained():
-            data = self._body.read(len(buffer))
-        buffer[: len(data)] = data
-        return len(data)
-
-    def close(self) -> None:
-        if not self.closed:
-            self._body.close()
-        super().close()
-
-
-class _Upload(io.RawIOBase):
-    """An object that is written from its beginning to its end, and is there when all went well."""
-
-    def __init__(self, client: Any, bucket: str, key: str, part_bytes: int) -> None:
-        self._client, self._part_bytes = client, part_bytes
-        self._where = {"Bucket": bucket, "Key": key}
-        self._where["UploadId"] = client.create_multipart_upload(**self._where)["UploadId"]
-        self._parts: list[dict[str, object]] = []
-        self._waiting = bytearray()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, kind: object, *_: object) -> None:
-        try:
-            if kind is None:
-                if self._waiting or not self._parts:
-                    self._send()
-                self._client.complete_multipart_upload(**self._where, MultipartUpload={"Parts": self._parts})
-                return
-        except BaseException:
-            self._abort()
-            raise
-        self._abort()
-
-    def write(self, data: Any) -> int:
-        self._waiting += data
-        while len(self._waiting) >= self._part_bytes:
-            self._send()
-        return len(data)
-
-    def _send(self) -> None:
-        number, part = len(self._parts) + 1, bytes(self._waiting[: self._part_bytes])
-        answer = self._client.upload_part(**self._where, PartNumber=number, Body=part)
-        self._parts.append({"PartNumber": number, "ETag": answer["ETag"]})
-        del self._waiting[: self._part_bytes]
-
-    def _abort(self) -> None:
-        """Give back the room of the parts. What a killed process leaves only a rule of the bucket removes."""
-        with suppress(Exception):
-            self._client.abort_multipart_upload(**self._where)
-
-
-def _connect(url: str) -> Any:
-    try:
-        import boto3
-        from botocore.config import Config
-        from botocore.exceptions import BotoCoreError
-    except ImportError:
-        raise UsageError(f"{url} needs boto3: {shlex.quote(sys.executable)} -m pip install boto3") from None
-    # Everything is read again and has checksums of its own; not every server knows those of Amazon.
-    config = Config(
-        connect_timeout=CONNECT_SECONDS_MAX,
-        read_timeout=ANSWER_SECONDS_MAX,
-        request_checksum_calculation="when_required",
-        response_checksum_validation="when_required",
-    )
-    try:
-        return boto3.Session().client("s3", config=config)
-    except (BotoCoreError, ValueError) as error:
-        raise StorageError(f"{url}: {error}") from error
+        self._client.call(self.url, attempt, retry=False)

@@ -35,6 +35,8 @@ def draw_store_id() -> bytes:
 
 OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", "lost+found"})
 """Names that a data directory may have; the last one is the root of a file system of its own."""
+RESTORING = "restoring"
+"""Where `storage.restore` works until all is there."""
 
 
 def check_name(path: str) -> None:
@@ -51,6 +53,8 @@ def check_ours(path: str, files: Files) -> None:
     """Refuse to take a directory with something else in it for a data directory. Raises UsageError."""
     others = sorted(set(files.list(path)) - OURS)
     if others and not files.exists(f"{path}/META"):
+        if RESTORING in others:
+            raise UsageError(f"a restore into {path} has not finished; wait for it, or run it again")
         raise UsageError(
             f"{path} is no data directory, and it has other things in it ({others[0]}); name another one"
         )

@@ -15,9 +15,9 @@ from datetime import UTC, datetime
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.machine import StateMachine
-from balsadb.raft.types import Millis
+from balsadb.raft.types import EntryKind, Millis
 from balsadb.replica.appliers import verdicts_in
-from balsadb.storage.backup import Summary, write_backup
+from balsadb.storage.backup import write_backup
 from balsadb.storage.index import LogIndex
 from balsadb.storage.inspect import at_rest, inspect
 from balsadb.storage.links import link_state
@@ -30,11 +30,12 @@ def is_data_directory(path: str) -> bool:
     return os.path.isdir(f"{path}/group-0")
 
 
-def write_moment(directory: str, moment: range | None, path: str, work: str) -> Summary:
+def write_moment(directory: str, moment: range | None, path: str, work: str) -> int:
     """Write a backup of the last entry up to the end of `moment`, which is milliseconds of log time.
 
     None stands for the latest one. The same directory and moment always give the same file. `work` is an
-    empty directory for the copy of the state.
+    empty directory for the copy of the state. Returns how many entries with commands up to the moment are
+    left out, because the node does not know them to be committed.
 
     Raises UsageError when the node runs or the moment can't be had, DataError when the directory is damaged.
     """
@@ -70,7 +71,11 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
                     break
                 apply_stored(machine, entry, skips)
             _write_changes(machine, state)
-            return write_backup(path, state, machine.log_time_ms)
+            write_backup(path, state, machine.log_time_ms)
+        return sum(
+            entry.kind == EntryKind.COMMANDS and (moment is None or entry.time_ms < moment.stop)
+            for entry in read_entries(wal, index, last + 1, recovered.last_index)
+        )
 
 
 def _copy(source: str, target: str) -> None:

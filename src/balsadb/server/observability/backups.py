@@ -35,10 +35,18 @@ from balsadb.wire.frame import encode_transfer
 CHECKPOINT_SECONDS_MAX: Final = 60.0
 """How long a durable checkpoint may take before a backup is refused."""
 FILE_PIECE_BYTES: Final = 256 * 1024
+STALL_SECONDS_MAX: Final = 300.0
+"""A process that makes no progress for so long hangs. The retries at a bucket end sooner."""
+END_SECONDS: Final = 1.0
+"""How long a process may take to clean up, and then to die: one that hangs must not hold up a stop."""
 
 
 class Unavailable(Exception):
     """No backup now; the message is a sentence that says why."""
+
+
+class Hung(Unavailable):
+    """A process was ended because it made no progress."""
 
 
 class Backups:
@@ -134,25 +142,26 @@ class Backups:
             await asyncio.sleep(TICK_SECONDS)
 
 
-async def run_process(*words: str) -> Outcome:
+async def run_process(*words: str, stall_seconds: float = STALL_SECONDS_MAX) -> Outcome:
     """Have a process work on files of backups (`storage.saved_backups`); return what it says.
 
-    Raises Unavailable.
+    It may take any time, as long as it makes progress. Raises Unavailable.
     """
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "balsadb.storage.saved_backups", *words),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
     )
+    assert process.stdout is not None
+    said = b""
     try:
-        said, _ = await process.communicate()
+        while piece := await asyncio.wait_for(process.stdout.read(FILE_PIECE_BYTES), stall_seconds):
+            said = (said + piece).lstrip()
+        await asyncio.wait_for(process.wait(), stall_seconds)
+    except TimeoutError:
+        raise Hung("a backup made no progress and was ended; its disk, mount or bucket hangs") from None
     finally:
-        if process.returncode is None:  # no request waits for it any more
-            with suppress(ProcessLookupError):
-                process.kill()
-            with suppress(TimeoutError):  # one that hangs on its disk must not hold up a stop
-                async with asyncio.timeout(1):
-                    await process.communicate()
+        await _end(process)
     try:
         outcome = msgspec.json.decode(said, type=Outcome)
     except msgspec.MsgspecError:
@@ -160,3 +169,17 @@ async def run_process(*words: str) -> Outcome:
     if outcome.problem:
         raise Unavailable(outcome.problem)
     return outcome
+
+
+async def _end(process: asyncio.subprocess.Process) -> None:
+    """End a process that nothing waits for any more."""
+    if process.returncode is not None:
+        return
+    try:
+        with suppress(ProcessLookupError, TimeoutError):
+            process.terminate()
+            await asyncio.wait_for(process.communicate(), END_SECONDS)
+    finally:
+        with suppress(ProcessLookupError, TimeoutError):
+            process.kill()
+            await asyncio.wait_for(process.communicate(), END_SECONDS)

@@ -169,11 +169,21 @@ class Introspection:
     def _backups(self) -> dict[str, int | str]:
         schedule = self.backup_schedule
         if schedule is None:
-            return {"backups": "", "backup_age_ms": -1, "backup_problem": ""}
+            return {
+                "backups": "",
+                "backup_problem": "",
+                "backup_retention": "",
+                "backup_age_ms": -1,
+                "cluster_backup_age_ms": -1,
+                "backup_age_limit_ms": 0,
+            }
         return {
             "backups": "working" if schedule.busy else "on",
-            "backup_age_ms": schedule.age_ms,
             "backup_problem": schedule.problem,
+            "backup_retention": schedule.retention,
+            "backup_age_ms": schedule.age_ms,
+            "cluster_backup_age_ms": schedule.cluster_age_ms,
+            "backup_age_limit_ms": schedule.age_limit_ms,
         }
 
     def memory(self) -> dict[str, int]:

@@ -268,18 +268,21 @@ class NodeCollector(Collector):
     def _backups(self) -> Iterator[Metric]:
         schedule = self._introspection.backup_schedule
         age = GaugeMetricFamily(
-            "balsadb_backup_age_seconds", "Age of the newest backup that this node has in its directory."
+            "balsadb_backup_age_seconds", "Age of the cluster's newest good backup that this node knows of."
         )
         problem = _family(
             "backup_problem", "1 while this node should make backups and can't, for this reason.", "reason"
         )
-        reason, size, made, failed = "", 0, 0, 0
+        reason, size, made, failed, limit_ms = "", 0, 0, 0, 0
         if schedule is not None:
             reason, size = schedule.problem, schedule.newest_bytes
-            made, failed = schedule.made, schedule.failed
-            if schedule.age_ms >= 0:
-                age.add_metric([], schedule.age_ms / 1000)
+            made, failed, limit_ms = schedule.made, schedule.failed, schedule.age_limit_ms
+            if schedule.cluster_age_ms >= 0:
+                age.add_metric([], schedule.cluster_age_ms / 1000)
         yield age
+        yield _gauge(
+            "backup_age_limit_seconds", "How old it may be; 0 without --backup-dir.", limit_ms / 1000
+        )
         problem.add_metric([reason], int(bool(reason)))
         yield problem
         yield _gauge("backup_bytes", "Bytes of the backup made last.", size)

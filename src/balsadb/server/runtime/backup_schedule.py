@@ -6,7 +6,8 @@ that has a directory and no problem with it, and of the leader when there is non
 the others do after a while: two backups do no harm, and none does.
 
 The file is written by a process of its own (`storage.saved_backups`) from a copy of the state by hard links.
-Whatever goes wrong with it is told by the log, /status and /metrics, and the node goes on.
+Whatever goes wrong with it is told by the log, /status and /metrics, and the node goes on. One that hangs is
+ended, and after any failure the node stands back for a while, so that it is the turn of the others.
 """
 
 from __future__ import annotations
@@ -21,10 +22,11 @@ from balsadb.errors import BalsaError
 from balsadb.kv.reply import Refusal
 from balsadb.raft.types import Millis, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
-from balsadb.server.observability.backups import Backups, Unavailable, run_process
+from balsadb.server.observability.backups import STALL_SECONDS_MAX, Backups, Hung, Unavailable, run_process
 from balsadb.server.observability.event_log import event_log
 from balsadb.server.peers import joining
 from balsadb.server.runtime.clock import Clock
+from balsadb.storage.saved_backups import Outcome
 
 LOOK_SECONDS: Final = 10.0
 """How often it is looked whether a backup is due, or more often when there are to be many."""
@@ -32,6 +34,10 @@ PATIENCE_LOOKS: Final = 6
 """So often a node sees that it is another one's turn before it makes the backup itself."""
 PROBLEM_MS: Final = 600_000
 """When the directory is looked at again after a problem, or sooner when backups are more frequent."""
+FIRST_PROBLEM_MS: Final = 60_000
+"""The same after the first problem, which may have passed."""
+LIMIT_MS_MIN: Final = 10_000
+"""However frequent backups are, neither their age nor a stall has a shorter limit."""
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -82,22 +88,41 @@ class BackupSchedule:
         self._run = run_process
         self._made_at_ms: Millis | None = None
         """When the newest backup was made, by the monotonic clock; None: there is none."""
-        self._checked_at_ms: Millis | None = None
-        """When the directory was looked at last; None: not yet."""
-        self._due_ms: Millis = 0
-        """When the newest backup of the others is too old, by the monotonic clock."""
+        self._others_made_at_ms: Millis | None = None
+        """The same of the other members' backups."""
+        self._known_ms: Millis = 0
+        """The newest backup by the wall clock, as its name has it; older ones need no look."""
+        self._check_at_ms: Millis | None = 0
+        """When the directory is to be looked at, at the start and after a problem; None: it is of use."""
+        self._stand_back_ms = FIRST_PROBLEM_MS
+        self._busy_since_ms: Millis | None = None
+        """Since when another member is seen to make a backup."""
+        self._stall_seconds = min(max(every_ms, LIMIT_MS_MIN) / 1000, STALL_SECONDS_MAX)
+        self.age_limit_ms = max(2 * every_ms, LIMIT_MS_MIN)
+        """When the cluster's newest backup is older, one is missing."""
         self._passed_on = 0
         """How often it was seen to be another one's turn."""
         self.problem = ""
         """Why the last attempt has failed; empty when it has not."""
+        self.retention = ""
+        """Why old backups still take room; empty when they don't."""
         self.busy = False
         self.made = self.failed = 0
         self.newest_bytes = 0
 
     @property
     def age_ms(self) -> Millis:
-        """How old the newest backup in the directory is; -1: there is none."""
-        return -1 if self._made_at_ms is None else self._clock.monotonic_ms() - self._made_at_ms
+        """How old the newest good backup in the directory is; -1: there is none."""
+        return self._age_ms(self._made_at_ms)
+
+    @property
+    def cluster_age_ms(self) -> Millis:
+        """How old the newest good backup of any member is; -1: none is known."""
+        return self._age_ms(self._made_at_ms, self._others_made_at_ms)
+
+    def _age_ms(self, *made_at_ms: Millis | None) -> Millis:
+        now_ms = self._clock.monotonic_ms()
+        return min((now_ms - at_ms for at_ms in made_at_ms if at_ms is not None), default=-1)
 
     async def run(self) -> None:
         """Make backups for ever."""
@@ -122,20 +147,24 @@ class BackupSchedule:
         if problem != self.problem:
             event_log.say("backup-failed", "warning", message=problem)
         self.problem, self.failed = problem, self.failed + 1
+        self._check_at_ms = self._clock.monotonic_ms() + min(self._stand_back_ms, self._every_ms)
+        self._stand_back_ms = PROBLEM_MS
 
     async def look(self) -> None:
         """Make a backup if one is due and it is this node's turn."""
         status = self._status()
         if not status.ready or not status.cluster_id:
             return
-        if not await self._check(status.cluster_id[:8]) or 0 <= self.age_ms < self._every_ms:
+        cluster = status.cluster_id[:8]
+        if self._check_at_ms is not None and self._check_at_ms <= self._clock.monotonic_ms():
+            await self._check(cluster, status.id)
+        if not self._is_due():
             return
-        if self._clock.monotonic_ms() < self._due_ms:
-            return
-        others = await self._ask_others()
-        youngest_ms = min((other.age_ms for other in others if other.age_ms >= 0), default=self._every_ms)
-        self._due_ms = self._clock.monotonic_ms() + self._every_ms - youngest_ms
-        if youngest_ms < self._every_ms or any(other.busy for other in others):
+        others = await self._ask_others()  # also after a problem, to know the age of their backups
+        if ages_ms := [other.age_ms for other in others if other.age_ms >= 0]:
+            at_ms = self._clock.monotonic_ms() - min(ages_ms)
+            self._others_made_at_ms = max(at_ms, self._others_made_at_ms or at_ms)
+        if self._waits_for(others) or self.problem or not self._is_due():
             return
         turns = sorted([(other.leads, other.node) for other in others if other.sound])
         first = not turns or (status.leader == status.id, status.id) < turns[0]
@@ -143,24 +172,29 @@ class BackupSchedule:
             self._passed_on += 1
             return
         self._passed_on = 0
-        await self._make(status.cluster_id[:8], status.id)
+        await self._make(cluster, status.id)
 
-    async def _check(self, cluster: str) -> bool:
-        """Look at the directory at the start, and after a problem; tell whether it is of use."""
+    def _is_due(self) -> bool:
+        return not 0 <= self.cluster_age_ms < self._every_ms
+
+    def _waits_for(self, others: Sequence[Report]) -> bool:
+        """Tell whether another member makes a backup; one of an earlier release may hang at it for ever."""
         now_ms = self._clock.monotonic_ms()
-        if self._checked_at_ms is not None:
-            if not self.problem:
-                return True
-            if now_ms - self._checked_at_ms < min(PROBLEM_MS, self._every_ms):
-                return False
-        self._checked_at_ms = now_ms
-        found = await self._run("check", self._directory, cluster, str(self.newest_bytes))
-        if found.newest_ms:
-            # A file of the future: a clock was set back, and how old it is can't be known.
-            age_ms = self._clock.wall_ms() - found.newest_ms
-            self._made_at_ms = now_ms - age_ms if age_ms >= 0 else None
-        self.problem = ""
-        return True
+        if not any(other.busy for other in others) or not self._is_due():
+            self._busy_since_ms = None
+            return False
+        if self._busy_since_ms is None:
+            self._busy_since_ms = now_ms
+        return now_ms - self._busy_since_ms < max(self._every_ms, STALL_SECONDS_MAX * 1000)
+
+    async def _check(self, cluster: str, node: NodeId) -> None:
+        """Look whether the directory is of use, and for the newest good backup in it."""
+        numbers = self.newest_bytes, node, self._known_ms
+        found = await self._process("check", self._directory, cluster, *map(str, numbers))
+        # A file of the future: a clock was set back, and how old it is can't be known.
+        if found.newest_ms and (age_ms := self._clock.wall_ms() - found.newest_ms) >= 0:
+            self._made_at_ms, self._known_ms = self._clock.monotonic_ms() - age_ms, found.newest_ms
+        self._check_at_ms, self.problem = None, ""
 
     async def _make(self, cluster: str, node: NodeId) -> None:
         self.busy = True
@@ -168,10 +202,21 @@ class BackupSchedule:
         try:
             async with self._backups.copy() as copy:
                 where = self._directory, cluster, str(self._keep), str(node)
-                saved = await self._run("save", copy.path, *where)
+                saved = await self._process("save", copy.path, *where)
         finally:
             self.busy = False
-        self._made_at_ms, self.newest_bytes = began_ms, saved.length
-        self.made += 1
+        self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
+        self.made, self._stand_back_ms = self.made + 1, FIRST_PROBLEM_MS
         took_ms = self._clock.monotonic_ms() - began_ms
         event_log.say("backup", file=saved.path, index=saved.index, bytes=saved.length, took_ms=took_ms)
+        if saved.retention and saved.retention != self.retention:
+            event_log.caution(saved.retention)
+        self.retention = saved.retention
+
+    async def _process(self, *words: str) -> Outcome:
+        try:
+            return await self._run(*words, stall_seconds=self._stall_seconds)
+        except Hung:
+            # The place may only be slow, and then a short limit must not prevent every backup.
+            self._stall_seconds = min(2 * self._stall_seconds, STALL_SECONDS_MAX)
+            raise

@@ -58,13 +58,26 @@ function faults(status) {
   return found;
 }
 
+/** Return the same of the backups that the cluster makes by itself. */
+function backups(status) {
+  const age = status.cluster_backup_age_ms, limit = status.backup_age_limit_ms, found = [];
+  // In minutes: a screen reader reads the headline out whenever it changes.
+  const old = age < 120000 ? "less than 2 min" : span(age);
+  if (limit && age > limit) found.push(["warn", `The newest good backup is older than ${span(limit)}: it is ${old} old.`]);
+  else if (age >= 0) found.push(["good", `The newest good backup is ${old} old.`]);
+  else if (limit && status.uptime_ms > limit) found.push(["warn", "There is no good backup."]);
+  if (status.backup_problem) found.push(["warn", `This node can't make backups: ${status.backup_problem}.`]);
+  if (status.backup_retention) found.push(["good", `${status.backup_retention}.`]);
+  return found;
+}
+
 function headline(status) {
   const silent = status.members.filter((member) => reach(status, member).state === "silent").map((member) => member.id);
   const there = status.members.length - silent.length;
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = faults(status), has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   const head = status.leader === 0 && answering < needed

@@ -1,0 +1,126 @@
+"""Calls to S3-compatible storage: how they are retried, and how their failures become one kind of error.
+
+boto3 does the talking. It finds the server, the region and the keys as every program that uses it does: by
+`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and their like, or by its files. The retries are ours, since boto3
+repeats neither a 403, which a changed policy causes for a moment, nor a download that breaks off.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from functools import cached_property
+from itertools import count
+from typing import Any, Final, TypeVar
+
+from balsadb.errors import StorageError, UsageError
+
+CONNECT_SECONDS_MAX: Final = 10.0
+ANSWER_SECONDS_MAX: Final = 60.0
+CLEAN_UP_SECONDS_MAX: Final = 5.0
+"""For the answer to a call that cleans up: a supervisor kills soon after its SIGTERM."""
+ATTEMPTS: Final = 5
+"""Unless `AWS_MAX_ATTEMPTS` says otherwise."""
+FIRST_PAUSE_SECONDS: Final = 0.5
+PAUSE_SECONDS_MAX: Final = 4.0
+"""Up to this, each pause is twice as long as the one before."""
+RETRY_SECONDS_MAX: Final = 90.0
+"""No attempt begins later than this after the first one."""
+_PASSING_STATUSES: Final = (403, 408, 429)
+_PASSING_CODES: Final = ("RequestTimeout", "BadDigest", "IncompleteBody", "InternalError", "SlowDown")
+"""These come with status 400, or within an answer that began with 200."""
+
+_T = TypeVar("_T")
+
+
+class Incomplete(Exception):
+    """An answer that lacks a part."""
+
+
+class BucketError(StorageError):
+    """A call has failed for good. It says nothing of whether an object is sound."""
+
+    def __init__(self, sentence: str, status: int) -> None:
+        """`status` is that of HTTP, or 0 when there was no answer."""
+        super().__init__(sentence)
+        self.status = status
+
+
+class BucketClient:
+    """Makes calls; `s3` is boto3's client."""
+
+    def __init__(self, url: str, seconds: float) -> None:
+        """The server may be silent for `seconds`. Raises UsageError when boto3 is not there, StorageError."""
+        try:
+            import boto3
+            from botocore.exceptions import BotoCoreError
+            from botocore.session import Session
+        except ImportError:
+            install = f"{shlex.quote(sys.executable)} -m pip install boto3"
+            raise UsageError(f"{url} needs boto3: {install}") from None
+        try:
+            settings = Session()
+            self._attempts = settings.get_config_variable("max_attempts") or ATTEMPTS
+            self._session, self._seconds = boto3.Session(botocore_session=settings), seconds
+            self.s3 = _connect(self._session, min(seconds, ANSWER_SECONDS_MAX))
+        except (BotoCoreError, ValueError) as error:
+            raise StorageError(f"{url}: {error}") from error
+
+    @cached_property
+    def hasty(self) -> Any:
+        """A client for cleaning up, which waits less."""
+        return _connect(self._session, min(self._seconds, CLEAN_UP_SECONDS_MAX))
+
+    def call(self, url: str, attempt: Callable[[], _T], *, retry: bool = True) -> _T:
+        """Return what `attempt` returns, and repeat it while its failure may pass. Raises BucketError."""
+        from boto3.exceptions import Boto3Error
+        from botocore.exceptions import BotoCoreError, ClientError, ConnectionError, HTTPClientError
+        from botocore.exceptions import IncompleteReadError as ShortBody
+        from botocore.parsers import ResponseParserError
+        from urllib3.exceptions import HTTPError
+
+        broken = (ConnectionError, HTTPClientError, ShortBody, ResponseParserError, HTTPError, OSError)
+        began = time.monotonic()
+        for number in count(1):
+            status, failure = 0, Exception()
+            try:
+                return attempt()
+            except ClientError as error:
+                status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+                code = error.response.get("Error", {}).get("Code")
+                failure, passing = error, status >= 500 or status in _PASSING_STATUSES
+                passing = passing or code in _PASSING_CODES
+            except (*broken, Incomplete) as error:
+                failure, passing = error, True
+            except (Boto3Error, BotoCoreError) as error:
+                failure, passing = error, False
+            pause = min(FIRST_PAUSE_SECONDS * 2 ** (number - 1), PAUSE_SECONDS_MAX)
+            in_time = time.monotonic() - began + pause < RETRY_SECONDS_MAX
+            if not (retry and passing and number < self._attempts and in_time):
+                break
+            time.sleep(pause)
+        raise BucketError(f"{url}: {_describe(failure, status)}", status) from failure
+
+
+def _describe(failure: Exception, status: int) -> str:
+    """Leave out what differs each time: the log says a sentence once, and /metrics has it as a label."""
+    text = str(failure).partition("\n")[0].replace(" (reached max retries: 0)", "")
+    text = re.sub(r"(https?://[^/\s\"]+)[^\s\"]*", r"\1", text)
+    return f"{text.rstrip('.')} (status {status})" if status else text
+
+
+def _connect(session: Any, seconds: float) -> Any:
+    from botocore.config import Config
+
+    # Everything is read again and has checksums of its own; not every server knows those of Amazon.
+    config = Config(
+        connect_timeout=min(seconds, CONNECT_SECONDS_MAX),
+        read_timeout=seconds,
+        retries={"total_max_attempts": 1},
+        request_checksum_calculation="when_required",
+        response_checksum_validation="when_required",
+    )
+    return session.client("s3", config=config)

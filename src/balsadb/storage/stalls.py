@@ -1,0 +1,49 @@
+"""Notices that a process is stuck in one call, as on a dead NFS mount, where no timeout ends it.
+
+Only another thread can tell. It looks where the others are and how much CPU time the process has used:
+when both stay the same, there is no progress. So work that is slow, however long it takes, is no stall.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+LOOK_SECONDS: Final = 0.25
+_COMPUTING_SHARE: Final = 0.05
+"""Of one CPU: a process that uses more is inside a long computation, not waiting."""
+
+
+@contextmanager
+def watching(tell: Callable[[float], None]) -> Iterator[None]:
+    """Let a thread call `tell` again and again with the seconds that the process has been stuck."""
+    ended = threading.Event()
+
+    def run() -> None:
+        seen: object = None
+        used, stuck = time.process_time(), 0.0
+        # It counts its own wake-ups, so Ctrl-Z and a suspended machine are no stall either.
+        while not ended.wait(LOOK_SECONDS):
+            place, now = _other_threads(), time.process_time()
+            still = place == seen and now - used < LOOK_SECONDS * _COMPUTING_SHARE
+            seen, used, stuck = place, now, stuck + LOOK_SECONDS if still else 0.0
+            tell(stuck)
+
+    thread = threading.Thread(target=run, name="stalls", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
+
+
+def _other_threads() -> object:
+    """Return where they are. Each call of a function has a frame of its own."""
+    frames = sys._current_frames()
+    del frames[threading.get_ident()]
+    return {(frame, frame.f_lasti) for frame in frames.values()}

@@ -1,0 +1,64 @@
+"""A hidden directory for a command's temporary files, which the next run removes if this one is killed.
+
+Its `LOCK` is held while the command runs. The kernel frees it however the process ends, so a directory whose
+lock can be taken is abandoned.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import secrets
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+from balsadb.errors import StorageError
+
+
+@contextmanager
+def workspace(parent: str, purpose: str) -> Iterator[str]:
+    """Yield a new directory in `parent` that only this user can read. Raises StorageError."""
+    with ExitStack() as stack:
+        try:
+            _remove_abandoned(parent)
+            while True:
+                path = os.path.join(parent, f".balsadb-{purpose}-{secrets.token_hex(8)}")
+                stack.callback(shutil.rmtree, path, ignore_errors=True)  # first: a signal may come at once
+                os.mkdir(path, 0o700)
+                if _claim(path, stack):
+                    break
+        except OSError as error:
+            raise StorageError(f"{parent}: could not make a directory: {error.strerror or error}") from error
+        yield path
+
+
+def _claim(path: str, stack: ExitStack) -> bool:
+    """Lock a new directory; False when another run was quicker and takes it for an abandoned one."""
+    try:
+        lock = _open_lock(path, stack)
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return os.path.samestat(os.fstat(lock), os.stat(f"{path}/LOCK"))
+    except (BlockingIOError, FileNotFoundError):
+        return False
+    except OSError:
+        if not os.path.exists(f"{path}/LOCK"):
+            raise
+        return True  # a file system without locks, where nobody else gets one either
+
+
+def _remove_abandoned(parent: str) -> None:
+    with suppress(PermissionError), os.scandir(parent) as entries:  # one may write where one can't list
+        for entry in entries:
+            if re.fullmatch(r"\.balsadb-[a-z]+-[0-9a-f]{16}", entry.name):
+                with suppress(OSError), ExitStack() as stack:  # in use, or another user's
+                    if entry.is_dir(follow_symlinks=False):
+                        fcntl.flock(_open_lock(entry.path, stack), fcntl.LOCK_EX | fcntl.LOCK_NB)
+                        shutil.rmtree(entry.path)
+
+
+def _open_lock(path: str, stack: ExitStack) -> int:
+    lock = os.open(f"{path}/LOCK", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    stack.callback(os.close, lock)
+    return lock
