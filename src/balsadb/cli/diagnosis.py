@@ -439,8 +439,11 @@ def _backup_age(cluster: Cluster) -> Iterator[Finding]:
     age_ms = min((age_ms for age_ms in ages_ms if age_ms >= 0), default=-1)
     remedy = "Take one now with balsadb backup, and look at --backup-dir and for backup-failed in the logs."
     if age_ms > limit_ms:
-        problem = f"the newest good backup is {_span(age_ms)} old, and should be at most {_span(limit_ms)}"
-        yield Finding(Severity.WARNING, problem, remedy)
+        yield Finding(
+            Severity.WARNING,
+            f"the newest good backup is {_span(age_ms)} old, and should be at most {_span(limit_ms)}",
+            remedy,
+        )
     elif age_ms < 0 and (up_ms := max(facts.get("uptime_ms", 0) for facts in scheduled)) > limit_ms:
         yield Finding(Severity.WARNING, f"there is no good backup after {_span(up_ms)}", remedy)
 
