@@ -1,15 +1,20 @@
 """`balsadb import` of a Redis under load: interrupted in the middle, continued, and switched over.
 
     python benchmarks/migration.py --keys 10000000
+    python benchmarks/migration.py --keys 1000000 --scaling
 
 Half of the keys are strings, of which some expire; the others are small collections of each type. At the end
 the numbers of keys and a sample of the values are compared without the import's own code. The exit status
 is 1 when something differs.
+
+`--scaling` runs each command without load, with a tenth of the keys and with all, and prints its time,
+its CPU time and its peak memory.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import random
 import signal
 import subprocess
@@ -88,6 +93,44 @@ def migrate(old: str, servers: list[str], keys: int, rate: float) -> None:
             print(f"switched over in {time.monotonic() - began:.1f} s: {said.splitlines()[-1]}")
 
 
+def measure(*arguments: str) -> tuple[float, float, float]:
+    """Run a command of BalsaDB; return its seconds, its CPU seconds and its peak memory in MiB."""
+    began = time.monotonic()
+    with subprocess.Popen(
+        [sys.executable, "-m", "balsadb", *arguments], stdout=subprocess.DEVNULL
+    ) as process:
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+    if process.returncode:
+        raise BenchError(f"balsadb {arguments[0]} failed")
+    return time.monotonic() - began, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
+
+
+def scale(old: str, new: str, keys: int, directory: Path) -> None:
+    """Print what each command costs with a tenth of the keys and with all."""
+    for count in keys // 10, keys:
+        fill(old, count)
+        file = str(directory / f"{count}.rdb")
+        for name, arguments in (
+            ("import URL", ("import", old)),
+            ("export", ("export", file)),
+            ("import FILE", ("import", file)),
+        ):
+            if name != "export":
+                resp_call(new, "FLUSHALL", seconds=ANSWER_SECONDS)
+            seconds, cpu, mib = measure(*arguments, "--servers", new)
+            print(f"{name:12}{count:>12,} keys{seconds:8.1f} s{cpu:8.1f} s of CPU{mib:6.0f} MiB", flush=True)
+        compare(old, new, count)
+
+
+def fill(address: str, keys: int) -> None:
+    """Give a server these keys and no others."""
+    resp_call(address, "FLUSHALL", seconds=ANSWER_SECONDS)
+    for start in range(0, keys, TOGETHER):
+        numbers = range(start, min(start + TOGETHER, keys))
+        resp_calls(address, [command(n, reads=False) for n in numbers], ANSWER_SECONDS)
+
+
 def compare(old: str, new: str, keys: int) -> None:
     """Raise BenchError when the numbers of keys differ, or the values of some."""
     if count_keys(old) != count_keys(new):
@@ -104,15 +147,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of the Redis")
     parser.add_argument("--rate", type=float, default=500, help="writes a second to the Redis")
+    parser.add_argument("--scaling", action="store_true", help="compare a tenth of the keys with all")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         print(*Machine.inspect(Path(name)).lines(), sep="\n")
         with Redis(Path(name) / "redis") as redis, Ours(Path(name) / "ours") as ours:
-            for address in redis.address, ours.leader_address():
-                resp_call(address, "FLUSHALL")  # a start leaves a key
-            for start in range(0, options.keys, TOGETHER):
-                numbers = range(start, min(start + TOGETHER, options.keys))
-                resp_calls(redis.address, [command(n, reads=False) for n in numbers], ANSWER_SECONDS)
+            if options.scaling:
+                scale(redis.address, ours.leader_address(), options.keys, Path(name))
+                return
+            resp_call(ours.leader_address(), "FLUSHALL")  # a start leaves a key
+            fill(redis.address, options.keys)
             migrate(redis.address, ours.cluster.servers, options.keys, options.rate)
             compare(redis.address, ours.leader_address(), options.keys)
 

@@ -18,6 +18,8 @@ from balsadb.cli.migration.progress import show_progress
 from balsadb.cli.migration.selection import Selection
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import Target
+from balsadb.errors import CommandError
+from e2e.migration.contents import contents
 from e2e.migration.migrating import (
     PATIENCE_SECONDS,
     command,
@@ -323,3 +325,56 @@ def test_a_user_without_channels_hears_that_changes_are_not_followed(cluster, ol
     with closing(Importer(*ends(cluster, url_without(old, "resetchannels")))) as importer:
         assert "subscribe" in importer.follow()
     assert old.config_get("notify-keyspace-events") == {"notify-keyspace-events": ""}
+
+
+def test_long_elements_come_also_where_the_first_ones_are_short(cluster, old, new):
+    """`MEMORY USAGE` samples the first elements, and 1,000 of the others are too many for a command."""
+    for start in range(0, 5_000, 1_000):
+        old.zadd("scores", {f"{number}": number for number in range(start, start + 1_000)})
+    long = [random.Random(number).randbytes(20_000) for number in range(1_000)]
+    old.zadd("scores", dict.fromkeys(long, -1))
+    old.rpush("queue", *range(20_000))
+    old.rpush("queue", *long)
+    assert import_(cluster, url_of(old))
+    assert contents(port_of(new)) == contents(port_of(old))
+
+
+def test_an_element_or_a_key_that_is_too_long_stops_no_other_and_leaves_no_part(cluster, old, new, capsys):
+    old.rpush("queue", *range(2_000), bytes(8 * 1024 * 1024 + 1))
+    old.set("k" * 70_000, 1)
+    old.set("other", 1)
+    assert not import_(cluster, url_of(old))
+    said = capsys.readouterr().err
+    assert "not copied: queue: " in said
+    assert "kkk...: a key may have 64 KiB here" in said
+    assert new.keys() == [b"other"]
+
+
+def test_a_reply_that_is_too_long_is_asked_for_in_slices(old):
+    old.rpush("queue", *range(100))
+
+    def ask(*command):
+        if command[3] - command[2] >= 3:
+            raise CommandError(slices.TOO_LONG)
+        return old.execute_command(*command)
+
+    assert slices.read("list", ask, b"queue").elements == old.lrange("queue", 0, -1)
+
+
+@pytest.mark.parametrize("kept", [0, 12])
+def test_a_stream_in_slices_keeps_pending_entries_that_are_gone(cluster, old, new, monkeypatch, kept):
+    monkeypatch.setattr(copying, "WHOLE_BYTES_MAX", 100)
+    monkeypatch.setattr(slices, "SLICE", 5)
+    for number in range(1, 21):
+        old.xadd("jobs", {"number": number}, id=f"{number}-1")
+    for group, count in ("first", 15), ("second", 4):
+        old.xgroup_create("jobs", group, 0)
+        old.xreadgroup(group, "worker", {"jobs": ">"}, count=count)
+    old.xclaim("jobs", "first", "other", 0, ["2-1", "14-1"])
+    old.xdel("jobs", "12-1")
+    old.xtrim("jobs", kept, approximate=False)
+    assert import_(cluster, url_of(old))
+    assert contents(port_of(new)) == contents(port_of(old))
+    for fact in "entries-added", "max-deleted-entry-id":
+        assert new.xinfo_stream("jobs")[fact] == old.xinfo_stream("jobs")[fact]
+    assert [one["entries-read"] for one in new.xinfo_groups("jobs")] == [15, 4]

@@ -24,6 +24,8 @@ from balsadb.cli.migration.target import Target, is_refusal
 from balsadb.cli.output import say
 from balsadb.client.ask import parse_info
 from balsadb.errors import CommandError
+from balsadb.kv.rdb.payload import unseal
+from balsadb.kv.refusals import Refused
 
 if TYPE_CHECKING:
     from rich.progress import Progress
@@ -36,8 +38,6 @@ PASSED_GROUPS: Final = 256
 """Groups of keys that a pass goes through before it copies what has changed meanwhile."""
 STREAMS_MAX: Final = 100_000
 """Streams with consumer groups that are remembered. With more a switchover compares everything."""
-NO_FUNCTIONS_BYTES: Final = 10
-"""A dump without functions has only a version and a checksum."""
 
 _Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
 
@@ -149,8 +149,10 @@ class Importer:
         """Copy the libraries of functions, if the source has any."""
         try:
             for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
-                if len(payload) > NO_FUNCTIONS_BYTES:
+                if unseal(payload):
                     self._target.clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
+        except Refused:
+            self.failures.add_other("the functions", "their payload is damaged, or of an unknown version")
         except CommandError as error:
             if not is_refusal(error):
                 raise

@@ -19,7 +19,6 @@ from balsadb.cli.migration.selection import Selection
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import Target
 from balsadb.cli.output import say
-from balsadb.errors import BalsaError
 
 if TYPE_CHECKING:
     from rich.progress import Progress
@@ -41,7 +40,7 @@ def import_(source: Source, target: Target, selection: Selection, goes_on: bool,
             differed = _copy(importer, goes_on, follows)
             selection.report(source.databases())
             return _conclude(importer, differed)
-        except (BalsaError, KeyboardInterrupt):
+        except BaseException:
             importer.failures.report()
             say("The import is incomplete. The same command with --continue goes on.", error=True)
             raise

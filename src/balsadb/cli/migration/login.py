@@ -47,7 +47,7 @@ class Login:
             raise UsageError("the source is one server; the shards of a Redis Cluster are found from any one")
         password: str | bytes | None = named.password
         if flags.password_file is not None:
-            password = read_password_file(flags.password_file)
+            password = read_password_file(flags.password_file, "--source-password-file")
         elif password is None and (given := os.environ.get(PASSWORD_VARIABLE)):
             password = read_password(os.fsencode(given), PASSWORD_VARIABLE)
         if flags.user is not None and password is None:

@@ -33,6 +33,11 @@ _CLOCK_SLACK_SECONDS: Final = 60
 _PASSING: Final = frozenset({"BUSY", "LOADING", "TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN"})
 """Errors that say nothing about a key, and may pass."""
 _REDIRECTS: Final = frozenset({"MOVED", "ASK"})
+_REPLY_TYPES: Final[dict[Word, type]] = {
+    **dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN", "LRANGE", "XRANGE", "XPENDING", "XINFO"), list),
+    **dict.fromkeys(("INFO", "FUNCTION"), bytes),
+}
+"""Where another reply would pass for an empty one."""
 _LOGIN_REMEDY: Final = (
     "Give its password in the URL (redis://USER:PASSWORD@HOST:PORT), "
     f"with --source-password-file FILE or in {PASSWORD_VARIABLE}"
@@ -80,6 +85,8 @@ class Server:
         (reply,) = self.ask_all(database, [command])
         if isinstance(reply, CommandError):
             raise reply
+        if not isinstance(reply, _REPLY_TYPES.get(command[0], object)):
+            raise SourceError(f"the source at {self.name} answers {command[0]!s} as no Redis does")
         return reply
 
     def ask_all(self, database: int, commands: Sequence[Command]) -> list[Any]:

@@ -1,0 +1,144 @@
+"""Sources for an import: servers that can be restarted, clusters, and a relay that changes commands."""
+
+import contextlib
+import socket
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import hiredis
+import redis as redis_py
+
+from balsadb.testing import _choose_ports
+from e2e.migration.migrating import PATIENCE_SECONDS
+from installed import require
+
+EXPIRY = 4_102_444_800
+"""A whole minute in the year 2100."""
+
+
+def until(condition):
+    patient_until = time.monotonic() + PATIENCE_SECONDS
+    while not condition():
+        assert time.monotonic() < patient_until
+        time.sleep(0.02)
+
+
+class Redis:
+    """A server that keeps its port across restarts, and saves nothing by itself."""
+
+    def __init__(self, directory: Path, *options, program=None):
+        ((self.port, self.second_port, _),) = _choose_ports(1, None, "127.0.0.1")
+        self.url = f"redis://127.0.0.1:{self.port}"
+        self.client = redis_py.Redis(port=self.port, protocol=2, retry=None)
+        self.directory = directory
+        directory.mkdir(exist_ok=True)
+        self.command = [program or require("redis-server"), "--port", self.port, "--bind", "127.0.0.1"]
+        self.command += ["--save", "", "--dir", directory, "--logfile", directory / "log", *options]
+
+    def start(self):
+        self.process = subprocess.Popen(list(map(str, self.command)), stdout=subprocess.DEVNULL)
+        until(self._answers)
+
+    def _answers(self):
+        assert self.process.poll() is None, (self.directory / "log").read_text()
+        with (
+            contextlib.suppress(OSError),
+            socket.create_connection(("127.0.0.1", self.port), 5) as connection,
+        ):
+            connection.sendall(b"PING\r\n")
+            return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+        self.client.connection_pool.disconnect()
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.kill()
+
+
+@contextlib.contextmanager
+def redis_cluster(directory, program=None):
+    """Yield the three masters of a Redis Cluster."""
+    with contextlib.ExitStack() as stack:
+        masters = []
+        for slots in (0, 5_000), (5_001, 11_000), (11_001, 16_383):
+            master = Redis(directory / str(slots[0]), "--cluster-enabled", "yes", program=program)
+            master.command += ["--cluster-port", master.second_port]
+            masters.append(stack.enter_context(master))
+            master.client.execute_command("CLUSTER", "ADDSLOTSRANGE", *slots)
+            master.client.execute_command("CLUSTER", "SET-CONFIG-EPOCH", len(masters))
+            master.client.execute_command(
+                "CLUSTER", "MEET", "127.0.0.1", masters[0].port, masters[0].second_port
+            )
+        until(lambda: {one.client.cluster("INFO")["cluster_state"] for one in masters} == {"ok"})
+        yield masters
+
+
+@contextlib.contextmanager
+def replica_of(master, directory):
+    master.client.config_set("repl-diskless-sync-delay", 0)
+    master.client.config_set("repl-ping-replica-period", 1)
+    with Redis(directory / "replica", "--replicaof", "127.0.0.1", master.port) as replica:
+        until(lambda: replica.client.info("replication")["master_link_status"] == "up")
+        yield replica
+
+
+class Relay:
+    """Stands before a server. `change` gets each command, and returns the one to send; None cuts the link."""
+
+    def __init__(self, port, change):
+        self._port, self._change = port, change
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._sockets = [self._listener]
+        self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
+
+    def __enter__(self):
+        threading.Thread(target=self._accept, daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        for one in self._sockets:
+            _end(one)
+            one.close()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                self._sockets.append(near := self._listener.accept()[0])
+                try:
+                    self._sockets.append(far := socket.create_connection(("127.0.0.1", self._port)))
+                except OSError:
+                    _end(near)
+                    continue
+                threading.Thread(target=self._commands, args=(near, far), daemon=True).start()
+                threading.Thread(target=self._replies, args=(near, far), daemon=True).start()
+
+    def _commands(self, near, far):
+        reader = hiredis.Reader()
+        with contextlib.suppress(OSError):
+            while data := near.recv(1 << 20):
+                reader.feed(data)
+                commands = [self._change(command) for command in iter(reader.gets, False)]
+                if None in commands:
+                    break
+                far.sendall(b"".join(hiredis.pack_command(tuple(command)) for command in commands))
+        _end(near, far)
+
+    def _replies(self, near, far):
+        with contextlib.suppress(OSError):
+            while data := far.recv(1 << 20):
+                near.sendall(data)
+        _end(near, far)
+
+
+def _end(*sockets):
+    for one in sockets:
+        with contextlib.suppress(OSError):
+            one.shutdown(socket.SHUT_RDWR)
