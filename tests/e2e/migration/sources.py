@@ -31,7 +31,7 @@ class Redis:
     def __init__(self, directory: Path, *options, program=None):
         ((self.port, self.second_port, _),) = _choose_ports(1, None, "127.0.0.1")
         self.url = f"redis://127.0.0.1:{self.port}"
-        self.client = redis_py.Redis(port=self.port, protocol=2, retry=None)
+        self.client = redis_py.Redis(port=self.port, protocol=2, retry=None, socket_timeout=PATIENCE_SECONDS)
         self.directory = directory
         directory.mkdir(exist_ok=True)
         self.command = [program or require("redis-server"), "--port", self.port, "--bind", "127.0.0.1"]

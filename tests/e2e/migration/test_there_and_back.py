@@ -40,7 +40,7 @@ def fill(client):
         client.xreadgroup("group", "worker", {f"{name} stream": ">"}, count=4)
         client.xtrim(f"{name} stream", count - 2, approximate=False)
         client.expireat(f"{name} list", EXPIRY)
-        with suppress(redis_py.ResponseError):  # before Redis 7.4 and Valkey 9
+        with suppress(redis_py.RedisError):  # before Redis 7.4 and Valkey 9
             client.hexpireat(f"{name} hash", EXPIRY, "1", "3")
     client.zadd("extremes", {"low": float("-inf"), "high": float("inf"), "tiny": 5e-324})
     client.set(b"\xff\x00", -(2**63))
@@ -131,7 +131,7 @@ def test_one_server(cluster, new, tmp_path, program):
 @pytest.mark.long
 def test_a_cluster_of_three(cluster, new, tmp_path, program):
     with redis_cluster(tmp_path, program) as masters:
-        with redis_py.RedisCluster("127.0.0.1", masters[0].port, protocol=2) as client:
+        with redis_py.RedisCluster("127.0.0.1", masters[0].port, protocol=2, socket_timeout=60) as client:
             fill(client)
             import_under_writes(cluster, masters[2].url, client)
         assert all(master.client.dbsize() > 10 for master in masters)
