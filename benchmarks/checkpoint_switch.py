@@ -18,8 +18,8 @@ from unittest.mock import patch
 from msgspec import structs
 
 from balsadb.replica import ReplicaOptions
-from balsadb.server.runtime import process
-from balsadb.server.runtime.node import Node
+from balsadb.server import process
+from balsadb.server.node import Node
 from balsadb.testing import LocalCluster, LocalNode
 
 COMMAND = (sys.executable, "-P", __file__, "serve")

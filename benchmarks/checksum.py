@@ -37,8 +37,8 @@ LOADS = {
 APPLIER = """
 import sys, time
 sys.path.insert(0, sys.argv[1])
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.apply.machine import StateMachine
 
 machine = StateMachine([1])
 machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, [[b"RAFT.LEVEL", b"4"]]))

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
-from balsadb.kv.delta import DeltaStore
-from balsadb.kv.machine import CACHE_BYTES_MAX
+from balsadb.kv.apply.machine import CACHE_BYTES_MAX
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.server.runtime.memory import collect_in_small_steps
-from balsadb.storage.state import StateStore
+from balsadb.storage.state.rocksdb import StateStore
 from loads import VALUE_BYTES
 
 CHECKPOINTS = 10

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from balsadb.kv.table import COMMANDS
+from balsadb.kv.commands.table import COMMANDS
 
 DOCUMENTATION = Path(__file__).parents[1] / "docs" / "commands.md"
 TABLE = re.compile(r"(<!-- commands: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)

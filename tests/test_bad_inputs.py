@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.limits import CHANGE_BYTES_MAX
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.rdb.payload import seal, write_length
 from kv.conftest import Fed
 

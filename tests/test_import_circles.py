@@ -8,9 +8,9 @@ import grimp
 
 ALLOWED = {
     (
-        "kv.lua.run kv.lua.runtime kv.lua.operations kv.lua.expressions kv.lua.arrays kv.lua.loops "
-        "kv.lua.replies kv.lua.library.base kv.lua.library.coroutines kv.lua.library.json "
-        "kv.lua.library.registration"
+        "lua.runtime.run lua.runtime.support lua.runtime.operations lua.compiler.expressions "
+        "lua.runtime.arrays lua.runtime.loops lua.runtime.replies lua.stdlib.base lua.stdlib.coroutines "
+        "lua.stdlib.json lua.stdlib.registration"
     ): "A run of a script holds the state of the libraries, whose functions count their steps in the run.",
     (
         "client.aio client.blocking client.batch client.changes client.methods client.commands* "

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from balsadb.client.recipes.semaphore import Semaphore
     from balsadb.client.recipes.work_queue import Job, WorkQueue
     from balsadb.server.config import ServeConfig
-    from balsadb.server.runtime.node import Node
+    from balsadb.server.node import Node
     from balsadb.testing import ClusterError
 
 __all__ = [
@@ -95,7 +95,7 @@ _HOMES = {
     "Clerk": "balsadb.client.aio",
     "ClerkOptions": "balsadb.client.call",
     "ClusterError": "balsadb.testing",
-    "Node": "balsadb.server.runtime.node",
+    "Node": "balsadb.server.node",
     "ServeConfig": "balsadb.server.config",
     "Tls": "balsadb.client.tls",
 }

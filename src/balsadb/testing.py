@@ -30,8 +30,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from balsadb.address import parse_address
 from balsadb.errors import BalsaError, UsageError
+from balsadb.util.address import parse_address
 
 if TYPE_CHECKING:
     from balsadb.client.tls import TlsSetting

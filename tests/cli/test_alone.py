@@ -12,13 +12,13 @@ import pytest
 import redis
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
 from balsadb.cli.alone import OF_A_CLUSTER, complete, state_directory
 from balsadb.cli.claims import claim
 from balsadb.errors import NoServer, ProtocolError, UsageError
 from balsadb.server.config import make_config
-from balsadb.storage.meta import Meta, encode_meta
+from balsadb.storage.directory.meta import Meta, encode_meta
 from balsadb.testing import LocalCluster, _choose_ports
+from balsadb.util.address import parse_address
 
 
 @pytest.fixture(autouse=True)

@@ -13,7 +13,7 @@ from fake_node import FakeNode
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.errors import UsageError
-from balsadb.kv.table import lookup
+from balsadb.kv.commands.table import lookup
 from balsadb.version import __version__, is_compiled
 
 NO_SERVER = "127.0.0.1:1"  # a port at which nothing listens

@@ -12,18 +12,18 @@ from fake_node import FakeNode
 from state_kit import CLUSTER, CLUSTER_TEXT, RECORDS, NodeDirectory, bookkeeping, command, make_state
 
 import s3_server
-from balsadb.cli.backup_source import find_http_ports
+from balsadb.cli.backup.source import find_http_ports
 from balsadb.cli.contact import Contact
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import TYPES
+from balsadb.kv.protocol.features import TYPES
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState
 from balsadb.replica.appliers import Appliers, encode_appliers
-from balsadb.storage.backup import write_backup
-from balsadb.storage.state import StateStore
+from balsadb.storage.backup.file import write_backup
+from balsadb.storage.state.rocksdb import StateStore
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ from state_kit import CLUSTER, NodeDirectory, command, fingerprint, membership
 
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
-from balsadb.kv.faults import EntryFailed, Fault
+from balsadb.kv.state.faults import EntryFailed, Fault
 from balsadb.raft.types import HardState
-from balsadb.storage import view
-from balsadb.storage.files import OsFiles
-from balsadb.storage.inspect import inspect
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.repair import view
+from balsadb.storage.repair.inspect import inspect
 
 pytestmark = pytest.mark.slow
 

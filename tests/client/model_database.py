@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.limits import SESSION_WINDOW
+from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 
 def bulk(word: bytes | None) -> bytes:

@@ -17,8 +17,8 @@ from balsadb.client.encoding import (
     to_python,
 )
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.reply import Mapping, NullArray, Refusal, Status
-from balsadb.kv.table import COMMANDS, lookup
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.reply import Mapping, NullArray, Refusal, Status
 
 
 def test_texts_bytes_and_whole_numbers_are_encoded():

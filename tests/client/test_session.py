@@ -16,7 +16,7 @@ from balsadb.errors import (
     ReplyLost,
     SessionExpired,
 )
-from balsadb.kv.limits import SESSION_WINDOW as WINDOW
+from balsadb.kv.protocol.limits import SESSION_WINDOW as WINDOW
 from balsadb.resp.parser import CommandParser
 
 WRITE = operations.append("k", "v").command

@@ -10,12 +10,12 @@ import time
 import pytest
 
 from balsadb import BlockingClerk, Clerk, CommandError, NoServer, NotApplied, Tls
-from balsadb.address import parse_address
 from balsadb.client import ClerkOptions
 from balsadb.client.ask import ask
 from balsadb.client.front import DEFAULT_TIMEOUT
 from balsadb.client.tls import client_context, from_environment
 from balsadb.errors import ClientError, UsageError
+from balsadb.util.address import parse_address
 from certificates import client_tls, server_settings
 from server.lone_node import lone_node
 

@@ -24,12 +24,12 @@ import msgspec
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE.parent))
 
-from balsadb.address import parse_address  # noqa: E402
-from balsadb.cli.backup import backup  # noqa: E402
+from balsadb.cli.backup.taking import backup  # noqa: E402
 from balsadb.cli.contact import Contact  # noqa: E402
 from balsadb.client.ask import ask  # noqa: E402
 from balsadb.raft.messages import ApplyReport  # noqa: E402
-from balsadb.server.runtime.node import Node  # noqa: E402
+from balsadb.server.node import Node  # noqa: E402
+from balsadb.util.address import parse_address  # noqa: E402
 from balsadb.version import __version__  # noqa: E402
 from balsadb.wire.frame import Refused, Welcome, encode_handshake, encode_messages  # noqa: E402
 from server.lone_node import lone_node  # noqa: E402

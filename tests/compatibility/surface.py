@@ -31,7 +31,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import balsadb
 from balsadb.cli.main import app
-from balsadb.kv.table import COMMANDS
+from balsadb.kv.commands.table import COMMANDS
 from balsadb.server.config import SETTINGS, make_config
 from balsadb.testing import LocalCluster
 

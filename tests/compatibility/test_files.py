@@ -11,16 +11,16 @@ import pytest
 from rocksdict import Options, Rdict
 
 import installed
-from balsadb.address import parse_address
 from balsadb.client.ask import ask
-from balsadb.kv.databases import keys_among
-from balsadb.kv.names import is_patch
+from balsadb.kv.store.databases import keys_among
+from balsadb.kv.store.key_encoding import is_patch
 from balsadb.replica.appliers import decode_appliers
-from balsadb.storage.backup import verify_backup
-from balsadb.storage.checkpoint_batch import stored_name
-from balsadb.storage.files import OsFiles
-from balsadb.storage.inspect import inspect
-from balsadb.storage.restore import restore
+from balsadb.storage.backup.file import verify_backup
+from balsadb.storage.backup.restore import restore
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.repair.inspect import inspect
+from balsadb.storage.state.checkpoint_batch import stored_name
+from balsadb.util.address import parse_address
 from compatibility.make import SCRIPT, as_json, make
 from server.lone_node import lone_node
 

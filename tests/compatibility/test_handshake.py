@@ -10,9 +10,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from balsadb.address import parse_address
-from balsadb.server.observability.event_log import event_log
-from balsadb.storage.state import TABLE_FORMAT
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.state.rocksdb import TABLE_FORMAT
+from balsadb.util.address import parse_address
 from balsadb.wire import frame
 from balsadb.wire.frame import (
     PROTOCOL_VERSION,
@@ -111,10 +111,12 @@ def test_messages_of_every_version_of_this_protocol_can_be_read(row):
 
 
 def test_the_numbers_of_the_page_are_those_of_the_program():
-    from balsadb.kv.batch import FORMAT_VERSION as BATCH
-    from balsadb.kv.bookkeeping import STATE_VERSION
-    from balsadb.kv.records import RECORDS_VERSION
-    from balsadb.storage import backup, log_end, meta, records
+    from balsadb.kv.protocol.batch import FORMAT_VERSION as BATCH
+    from balsadb.kv.store.metadata import STATE_VERSION
+    from balsadb.kv.store.records import RECORDS_VERSION
+    from balsadb.storage.backup import file as backup
+    from balsadb.storage.directory import meta
+    from balsadb.storage.wal import log_end, records
 
     rows = [[cell.strip() for cell in line.split("|")[1:4]] for line in PAGE.splitlines() if "|" in line]
     told = {what: int(number.split(";")[0]) for what, _, number in rows if re.match(r"\d", number)}

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.rights import BEFORE_TYPES
+from balsadb.kv.apply.permissions import BEFORE_TYPES
 from compatibility.users_log import SEEDS, Log, table
 
 RELEASED = json.loads((Path(__file__).parent / "users.json").read_text())

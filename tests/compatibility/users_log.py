@@ -14,11 +14,11 @@ import json
 import random
 import sys
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.batch_content import Asker
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.rights import NAMES
-from balsadb.kv.table import COMMANDS
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.permissions import NAMES
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.batch_types import Asker
 
 SEEDS = range(12)
 ENTRIES = 400

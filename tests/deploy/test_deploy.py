@@ -12,7 +12,7 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from balsadb.server.observability.telemetry import OUTCOMES
+from balsadb.server.telemetry.counters import OUTCOMES
 from deploy.promql import PromqlError, parse
 from installed import require
 from server.lone_node import get, lone_node, redis

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from balsadb.address import parse_address
 from balsadb.server.config import parse_members
-from balsadb.server.observability import http
+from balsadb.server.http import server as http
+from balsadb.util.address import parse_address
 from deploy.settings import parse_serve
 from installed import require
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from balsadb.address import parse_address
-from balsadb.server.observability import http
-from balsadb.server.runtime.node import DRAIN_SECONDS_MAX
+from balsadb.server.http import server as http
+from balsadb.server.node import DRAIN_SECONDS_MAX
+from balsadb.util.address import parse_address
 from deploy.settings import parse_serve, serve_lines
 from installed import require
 

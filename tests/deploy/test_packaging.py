@@ -180,7 +180,7 @@ def test_the_wheel_has_every_file_of_the_package_and_nothing_else(wheel):
     names = set(content_of(wheel))
     described = {name for name in names if name.startswith(f"balsadb-{__version__}.dist-info/")}
     assert names - described == source_files()
-    assert {"balsadb/server/observability/dashboard/index.html", "balsadb/py.typed"} <= names
+    assert {"balsadb/server/http/dashboard/index.html", "balsadb/py.typed"} <= names
     assert not any("test" in name.split("/")[0] for name in names)
 
 

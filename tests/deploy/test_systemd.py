@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from balsadb.server.config import make_config
+from balsadb.server.node import DRAIN_SECONDS_MAX
 from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.runtime.native_disk import NICE
-from balsadb.server.runtime.node import DRAIN_SECONDS_MAX
 from installed import require
 from operations_page import PAGE, settings
 

@@ -17,9 +17,10 @@ import time
 from contextlib import suppress
 from importlib import import_module
 
-from balsadb.cli import all_or_nothing
+from balsadb.cli.backup import all_or_nothing
 from balsadb.cli.main import main
-from balsadb.storage import bucket, bucket_client, stalls
+from balsadb.storage.backup import bucket, bucket_client
+from balsadb.storage.io import stalls
 
 PART_BYTES = 200_000
 DISK_CALLS = ("mkdir", "rename", "fsync", "fdatasync")
@@ -76,7 +77,7 @@ def run(order: dict) -> None:
 
 
 def serve() -> None:
-    for name in ("balsadb.cli.backup", "balsadb.cli.restore"):
+    for name in ("balsadb.cli.backup.taking", "balsadb.cli.backup.restore"):
         import_module(name)
     for number in (signal.SIGTERM, signal.SIGHUP):  # whatever started the tests may ignore them
         signal.signal(number, signal.SIG_DFL)

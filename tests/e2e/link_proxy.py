@@ -11,8 +11,8 @@ import contextlib
 import threading
 from collections.abc import Iterator
 
-from balsadb.address import parse_address
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 
 CHUNK_BYTES = 65_536
 

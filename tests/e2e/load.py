@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 import hiredis
 
-from balsadb.address import parse_address
 from balsadb.sim.history import Action, Operation
 from balsadb.testing import LocalNode
+from balsadb.util.address import parse_address
 
 
 class Connection:

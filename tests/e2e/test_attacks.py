@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.address import parse_address
-from balsadb.storage.meta import decode_meta
+from balsadb.storage.directory.meta import decode_meta
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.load import Connection, wait_until
 
 pytestmark = pytest.mark.long

@@ -28,12 +28,12 @@ from state_kit import NodeDirectory, bookkeeping, make_state, membership, start
 
 import fake_bucket
 from balsadb.errors import UsageError
-from balsadb.kv.records import decode_record
+from balsadb.kv.store.records import decode_record
 from balsadb.raft.types import HardState
-from balsadb.storage.backup import BackupReader, write_backup
-from balsadb.storage.files import OsFiles
-from balsadb.storage.state import StateDirectory, StateStore
-from balsadb.storage.transfer import Outgoing
+from balsadb.storage.backup.file import BackupReader, write_backup
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.storage.state.transfer import Outgoing
 from balsadb.wire.frame import encode_transfer
 from balsadb.wire.transfer import CHUNK_BYTES_MAX
 from s3_server import variables_for

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from balsadb.address import parse_address
-from balsadb.kv.table import COMMANDS
+from balsadb.kv.commands.table import COMMANDS
 from balsadb.resp.decode import encode_command
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from real_redis import free_port, real_redis
 
 DATA = """

@@ -17,10 +17,10 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
 from balsadb.errors import ClientError, CommandError
-from balsadb.storage.state import StateStore
+from balsadb.storage.state.rocksdb import StateStore
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.buggy import buggy_command
 
 SECRET = b"a value that no log may show"

@@ -9,9 +9,9 @@ from contextlib import suppress
 import pytest
 
 from balsadb import BlockingClerk, Clerk, CommandError, OutcomeUnknown
-from balsadb.address import parse_address
 from balsadb.client import ClerkOptions
 from balsadb.client.ask import ask, pairs
+from balsadb.util.address import parse_address
 
 
 def wait_until(condition, seconds=20.0):

@@ -7,10 +7,10 @@ import time
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
 from balsadb.client import ClerkOptions
 from balsadb.client.ask import ask, pairs
 from balsadb.errors import ClientError
+from balsadb.util.address import parse_address
 
 WAIT_SECONDS = 40.0
 

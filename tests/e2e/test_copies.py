@@ -9,7 +9,7 @@ import sys
 import msgspec
 import pytest
 
-from balsadb.storage.meta import decode_meta, encode_meta
+from balsadb.storage.directory.meta import decode_meta, encode_meta
 from e2e.load import call
 from e2e.test_doctor import until
 from real_redis import free_port

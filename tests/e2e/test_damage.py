@@ -19,7 +19,7 @@ import pytest
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.linearizability import Verdict, check
 from balsadb.sim.history import Action, Operation
-from balsadb.storage.inspect import inspect
+from balsadb.storage.repair.inspect import inspect
 from balsadb.testing import LocalCluster, LocalNode
 from e2e.load import call, wait_until
 from e2e.shared_load import SharedLoad

@@ -10,9 +10,9 @@ import time
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
-from balsadb.server.observability.event_log import BURST, LINES_PER_SECOND
+from balsadb.server.telemetry.event_log import BURST, LINES_PER_SECOND
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.load import wait_until
 
 STRANGERS = 300

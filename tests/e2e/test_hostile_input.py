@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.address import parse_address
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.load import Connection
 
 CASES = {

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from balsadb.address import parse_address
 from balsadb.client.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.linearizability import Verdict, check
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.load import Connection, start_appenders
 from e2e.shared_load import SharedLoad
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from balsadb.address import parse_address
+from balsadb.util.address import parse_address
 from installed import lacks, require
 from real_redis import real_redis
 

@@ -10,9 +10,9 @@ import sys
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
 from balsadb.client.ask import ask, pairs
 from balsadb.errors import ClientError
+from balsadb.util.address import parse_address
 from e2e.load import call, wait_until
 
 SECONDS = 30

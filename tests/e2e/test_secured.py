@@ -13,10 +13,10 @@ import sys
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.address import parse_address
 from balsadb.client.ask import ask, parse_info
 from balsadb.errors import ClientError
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from certificates import client_tls, peer_settings, server_settings, sign
 from e2e.load import wait_until
 from installed import require

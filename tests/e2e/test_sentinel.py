@@ -8,8 +8,8 @@ import pytest
 import redis
 from redis.sentinel import Sentinel
 
-from balsadb.address import parse_address
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 
 
 def sentinel(cluster, **options):

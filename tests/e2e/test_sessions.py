@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from balsadb.address import parse_address
 from balsadb.testing import LocalCluster, LocalNode
+from balsadb.util.address import parse_address
 
 pytestmark = pytest.mark.long
 

@@ -12,8 +12,8 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError
-from balsadb.kv.records import RECORDS_VERSION, decode_record, encode_record
-from balsadb.storage.backup import (
+from balsadb.kv.store.records import RECORDS_VERSION, decode_record, encode_record
+from balsadb.storage.backup.file import (
     BLOCK_BYTES_MAX,
     FORMAT_VERSION,
     MAGIC,

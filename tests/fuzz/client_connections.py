@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import hiredis
 
-from balsadb.kv.reply import OK, Reply
+from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.replica.request import Request
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
-from balsadb.server.clients import command_group
+from balsadb.server.clients.dispatch import command_group
 from fuzz.kit import Target, cuttings
 from server.client_rig import Rig
 

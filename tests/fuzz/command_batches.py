@@ -10,11 +10,11 @@ import re
 
 import msgspec
 
-from balsadb.kv.batch import FORMAT_VERSION, PLAIN_VERSION, UnknownFormat, decode_batch, encode_batch
-from balsadb.kv.batch_content import AskedBatch, Asker, SelectedBatch
-from balsadb.kv.features import TYPES
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.table import COMMANDS, Kind
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.table import COMMANDS, Kind
+from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, UnknownFormat, decode_batch, encode_batch
+from balsadb.kv.protocol.batch_types import AskedBatch, Asker, SelectedBatch
+from balsadb.kv.protocol.features import TYPES
 from fuzz.kit import SEPARATOR, Target
 
 MEMBERS = (1, 2)

@@ -9,11 +9,11 @@ import msgspec
 
 from balsadb.errors import DataError
 from balsadb.raft.types import HardState
-from balsadb.storage.log_end import FILE_BYTES, LogEnd, decode_end, encode_end
-from balsadb.storage.mark import CompactionMark
-from balsadb.storage.meta import FORMAT_VERSION, MAGIC, Meta, decode_meta, encode_meta
-from balsadb.storage.records import SegmentHeader, UnknownVersion, decode_segment_header
-from balsadb.storage.state import read_pointer
+from balsadb.storage.directory.meta import FORMAT_VERSION, MAGIC, Meta, decode_meta, encode_meta
+from balsadb.storage.state.rocksdb import read_pointer
+from balsadb.storage.wal.log_end import FILE_BYTES, LogEnd, decode_end, encode_end
+from balsadb.storage.wal.log_start import CompactionMark
+from balsadb.storage.wal.records import SegmentHeader, UnknownVersion, decode_segment_header
 from fuzz.kit import Target, edited
 
 STORE = bytes(range(16))

@@ -13,9 +13,10 @@ import google_crc32c
 from balsadb.errors import DataError
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState
-from balsadb.storage.index import LogIndex
-from balsadb.storage.mark import CompactionMark
-from balsadb.storage.records import (
+from balsadb.storage.wal.index import LogIndex
+from balsadb.storage.wal.log import check_header
+from balsadb.storage.wal.log_start import CompactionMark
+from balsadb.storage.wal.records import (
     BATCH_HEADER_BYTES,
     FILLS,
     FRAME,
@@ -24,9 +25,8 @@ from balsadb.storage.records import (
     Codec,
     SegmentHeader,
 )
-from balsadb.storage.recovery import Replay
-from balsadb.storage.segments import SegmentName
-from balsadb.storage.wal import check_header
+from balsadb.storage.wal.recovery import Replay
+from balsadb.storage.wal.segments import SegmentName
 from fuzz.kit import SEPARATOR, Target, edited
 
 STORE = bytes(range(16))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.reply import OK, Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, Mapping, NullArray, Refusal, Reply, Status
 from balsadb.resp.decode import DEPTH_MAX, ReplyParser
 from balsadb.resp.encode import encode_reply
 from fuzz.kit import Target, cuttings

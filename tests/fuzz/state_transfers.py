@@ -8,8 +8,8 @@ from pathlib import Path
 import google_crc32c
 
 from balsadb.errors import DataError, ProtocolError, StorageError
-from balsadb.storage.files import OsFiles
-from balsadb.storage.transfer import Incoming
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.transfer import Incoming
 from balsadb.wire.transfer import Chunk, Offer, StateFile
 from fuzz.kit import Target
 

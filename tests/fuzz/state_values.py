@@ -5,18 +5,18 @@ from __future__ import annotations
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.bookkeeping import (
+from balsadb.kv.apply.acl import Users
+from balsadb.kv.protocol.reply import OK, Mapping, NullArray, Refusal
+from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord
+from balsadb.kv.state.sessions import Session, decode_session
+from balsadb.kv.store.metadata import (
     STATE_VERSION,
     STATE_VERSION_WITHOUT_USERS,
     Bookkeeping,
     decode_bookkeeping,
     encode_bookkeeping,
 )
-from balsadb.kv.command_record import NOT_KEPT, CommandRecord
-from balsadb.kv.records import decode_record, encode_record
-from balsadb.kv.reply import OK, Mapping, NullArray, Refusal
-from balsadb.kv.sessions import Session, decode_session
-from balsadb.kv.users import Users
+from balsadb.kv.store.records import decode_record, encode_record
 from fuzz.kit import Target
 
 

@@ -12,15 +12,15 @@ import google_crc32c
 import pytest
 
 from balsadb.errors import DataError, LocalFault, ProtocolError
-from balsadb.kv.batch import FORMAT_VERSION, PLAIN_VERSION, decode_batch, encode_batch
-from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping, decode_bookkeeping, encode_bookkeeping
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.sessions import decode_session
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, decode_batch, encode_batch
+from balsadb.kv.state.sessions import decode_session
+from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping, decode_bookkeeping, encode_bookkeeping
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.types import Configuration, Member
-from balsadb.storage import meta
-from balsadb.storage.files import OsFiles
-from balsadb.storage.transfer import Incoming
+from balsadb.storage.directory import meta
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.transfer import Incoming
 from balsadb.wire.transfer import Chunk, Offer, StateFile
 from fuzz.backup_files import _made, read
 

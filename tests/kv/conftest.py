@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.machine import Outcome, StateMachine
-from balsadb.kv.reply import Distinct, Mapping, NullArray, Refusal, Reply, Status, Text
+from balsadb.kv.apply.machine import Outcome, StateMachine
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.reply import Distinct, Mapping, NullArray, Refusal, Reply, Status, Text
 from real_redis import real_redis
 
 

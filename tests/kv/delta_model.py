@@ -8,13 +8,13 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping
-from balsadb.kv.cell import Cell
-from balsadb.kv.checkpoint import Checkpoint
-from balsadb.kv.deadlines import make_hint, split_hint
-from balsadb.kv.delta import DeltaStore
-from balsadb.kv.names import NAMED
-from balsadb.kv.records import Record, deadline_of
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.expiry_index import make_hint, split_hint
+from balsadb.kv.store.key_encoding import NAMED
+from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
+from balsadb.kv.store.records import Record, deadline_of
 
 HINTS = st.builds(make_hint, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
 KEYS = st.integers(0, 11).map(lambda number: b"key-%02d" % number)

@@ -13,9 +13,9 @@ import sys
 from collections.abc import Iterable
 from zlib import crc32
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.resp.encode import encode_reply
 
 SIZES = {b"": 5, b"+": 300, b"++": 9_000}

@@ -6,8 +6,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.types import Configuration
 

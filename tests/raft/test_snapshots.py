@@ -718,7 +718,7 @@ def test_random_runs_with_snapshots_violate_nothing_and_the_cluster_recovers(blo
 
 
 def test_a_start_from_a_state_needs_a_log_that_leads_to_it():
-    """`storage/opening.py` sees to it."""
+    """`storage/directory/opening.py` sees to it."""
     recovered = Recovered(HardState(2, 0, 20), 21, 20, ((20, 1),))
     assert Log(recovered, 20, 1 << 20).commit_index == 20
     with pytest.raises(InvariantError, match="outside of the log"):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.memory import MemoryBase
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.store.memory_backend import MemoryBase
 from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
 from balsadb.raft.ready import WriteBatch

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.batch import encode_batch
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import AppendResponse
 from balsadb.raft.types import EntryKind

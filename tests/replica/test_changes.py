@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.reply import OK, Refusal
+from balsadb.kv.protocol.reply import OK, Refusal
 from balsadb.raft.configuration import encode_configuration, fingerprint
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import Verdict, final, joint, planned

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.bookkeeping import decode_bookkeeping
-from balsadb.kv.features import NEWEST
-from balsadb.kv.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.types import EntryKind
 from balsadb.replica import ConnectionOrder, Request, RequestKind
-from kv.test_expiry import Deadlines
+from kv.commands.test_expiry import Deadlines
 from replica.rig import WALL_MS, Rig
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv import history
 from balsadb.kv.commands.changes import NOT_KEPT
-from balsadb.kv.features import NEWEST
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.state import change_feed
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
@@ -132,7 +132,7 @@ def test_a_client_hears_when_all_keys_are_others(rig, line):
 
 
 def test_changes_that_are_gone_are_not_passed_over_in_silence(rig):
-    rig.machine._space.history.bytes_max = 50 * history.CHANGE_BYTES
+    rig.machine._space.history.bytes_max = 50 * change_feed.CHANGE_BYTES
     first = revision(rig)
     for number in range(100):
         do(rig, f"SET p{number} x")
@@ -146,7 +146,7 @@ def test_changes_that_are_gone_are_not_passed_over_in_silence(rig):
 
 
 def test_many_changes_come_in_parts(rig, monkeypatch):
-    monkeypatch.setattr(history, "LOOKED_MAX", 10)
+    monkeypatch.setattr(change_feed, "LOOKED_MAX", 10)
     reached = revision(rig)
     for number in range(25):
         do(rig, f"SET {'pq'[number % 2]}{number} x")
@@ -160,7 +160,7 @@ def test_many_changes_come_in_parts(rig, monkeypatch):
 
 @pytest.mark.parametrize("line", ["SET p a", "FLUSHALL"])
 def test_a_client_that_waits_misses_nothing_while_other_keys_fill_the_history(rig, line):
-    rig.machine._space.history.bytes_max = 50 * history.CHANGE_BYTES
+    rig.machine._space.history.bytes_max = 50 * change_feed.CHANGE_BYTES
     waiting, timed = ask(rig, "CHANGES BLOCK 0 p $"), ask(rig, "CHANGES BLOCK 50 p $")
     for number in range(100):
         do(rig, f"SET q{number} x")

@@ -11,12 +11,12 @@ from contextlib import contextmanager
 
 import pytest
 
-from balsadb.kv import execution
+from balsadb.kv.apply import execution
 from balsadb.kv.commands import strings
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import AGREED
-from balsadb.kv.refusals import REPLY_TOO_LONG, TOO_MUCH
-from balsadb.kv.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG, TOO_MUCH
+from balsadb.kv.protocol.features import AGREED
+from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
 from balsadb.replica import executor
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from random import Random
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.bookkeeping import decode_bookkeeping
-from balsadb.kv.features import NEWEST
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.memory import MemoryBase
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Removed
 from balsadb.raft.node import Node, Options, Recovered

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.batch import encode_batch
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.raft import replication
 from balsadb.raft.messages import Append, Propose
 from balsadb.raft.node import Role

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv import deadlines, expiry, machine
-from balsadb.kv.memory import MemoryBase
+from balsadb.kv.apply import active_expiry, machine
+from balsadb.kv.store import expiry_index
+from balsadb.kv.store.memory_backend import MemoryBase
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -125,9 +126,9 @@ def test_keys_of_another_state_are_not_taken(rig):
 @pytest.fixture
 def few_hints(monkeypatch):
     """So few hints in memory that most are on the disk."""
-    monkeypatch.setattr(deadlines, "NEAR_MAX", 4)
-    monkeypatch.setattr(deadlines, "REFILL_HINTS", 2)
-    for module in (expiry, machine):
+    monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
+    monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
+    for module in (active_expiry, machine):
         monkeypatch.setattr(module, "EXPIRED_PER_ENTRY_MAX", 3)
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from balsadb.errors import InvariantError
-from balsadb.kv.batch import decode_batch, encode_batch
-from balsadb.kv.bookkeeping import version_of
-from balsadb.kv.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.batch import decode_batch, encode_batch
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.store.metadata import version_of
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.proposals import Proposals

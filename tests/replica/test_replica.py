@@ -7,10 +7,10 @@ import random
 import pytest
 
 from balsadb.errors import DataError
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.memory import MemoryBase
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.metadata import Bookkeeping
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat, ReadIndexRequest, ReadIndexResponse

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.batch import decode_batch, encode_batch
-from balsadb.kv.bookkeeping import decode_bookkeeping
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import NEWEST
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.memory import MemoryBase
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.batch import decode_batch, encode_batch
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import (
     AppendResponse,

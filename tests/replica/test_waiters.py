@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.awaited import awaited_by
-from balsadb.kv.batch import encode_batch
+from balsadb.kv.apply.blocking import awaited_by
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import NEWEST
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.refusals import WRONG_TYPE
-from balsadb.kv.reply import Blocked, NullArray, Refusal
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.errors import WRONG_TYPE
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Blocked, NullArray, Refusal
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import SPARE_TIMES, Waiters
 from replica.rig import Rig

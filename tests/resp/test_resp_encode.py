@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.reply import OK, QUEUED, Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, QUEUED, Mapping, NullArray, Refusal, Reply, Status
 from balsadb.resp.encode import encode_reply
 
 FORMS: list[tuple[Reply, bytes, bytes]] = [

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from types import SimpleNamespace
 
-from balsadb.kv.reply import Reply
+from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica.request import Request
-from balsadb.server.clients.connection import ClientConnection
-from balsadb.server.clients.registry import ClientRegistry
-from balsadb.server.clients.settings import Settings
+from balsadb.server.clients.context.settings import Settings
+from balsadb.server.clients.net.connection import ClientConnection
+from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.runtime.clock import Clock
 
 

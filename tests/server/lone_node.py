@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from balsadb.server.config import ServeConfig
-from balsadb.server.runtime.node import Node
+from balsadb.server.node import Node
 from balsadb.testing import _choose_ports
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from balsadb.server.runtime import process
+from balsadb.server import process
 from server.lone_node import lone_node
 
 

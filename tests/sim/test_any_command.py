@@ -6,7 +6,8 @@ import functools
 
 import pytest
 
-from balsadb.sim import hangs, runs
+from balsadb.sim import runs
+from balsadb.sim.env import hangs
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.runs import Kind, run_seed
 from balsadb.sim.world import World

@@ -12,7 +12,7 @@ from collections import Counter
 import pytest
 from msgspec import structs
 
-from balsadb.sim.disk import Interrupted
+from balsadb.sim.env.disk import Interrupted
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.server import Server
@@ -130,10 +130,10 @@ def test_a_crash_at_every_step_recovers():
 
 
 WEAKNESSES = {
-    "a batch is not synced": Edit("storage.wal:Wal.execute", "self._file.sync()", "pass"),
-    "a segment's header is not synced": Edit("storage.segments:SegmentMaker.make", "file.sync()", "pass"),
+    "a batch is not synced": Edit("storage.wal.log:Wal.execute", "self._file.sync()", "pass"),
+    "a segment's header is not synced": Edit("storage.wal.segments:SegmentMaker.make", "file.sync()", "pass"),
     "a segment's name is not synced": Edit(
-        "storage.segments:SegmentMaker.make", "self._files.sync_directory(self._directory)", "pass"
+        "storage.wal.segments:SegmentMaker.make", "self._files.sync_directory(self._directory)", "pass"
     ),
 }
 

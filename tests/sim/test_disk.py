@@ -5,7 +5,7 @@ import random
 import pytest
 
 from balsadb.errors import StorageError, UsageError
-from balsadb.sim.disk import SECTOR_BYTES, Disk, Interrupted
+from balsadb.sim.env.disk import SECTOR_BYTES, Disk, Interrupted
 
 A, B = b"a" * SECTOR_BYTES, b"b" * SECTOR_BYTES
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.server import START_MS

@@ -10,11 +10,11 @@ from typer.testing import CliRunner
 
 from balsadb.cli.main import app
 from balsadb.sim import runs
+from balsadb.sim.env.loop import ProcessLoop
+from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan
-from balsadb.sim.loop import ProcessLoop
 from balsadb.sim.runs import Kind, describe, run_many, run_seed
-from balsadb.sim.scheduler import Scheduler
 from balsadb.sim.world import World
 
 BUSY = FaultPlan(nodes=3, loss=0.05, crashes=60.0, coups=60.0, clock_jumps=60.0, small_caches=True)

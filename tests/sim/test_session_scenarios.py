@@ -6,8 +6,8 @@ from collections import defaultdict
 
 import pytest
 
-from balsadb.kv.refusals import SESSION_EXPIRED
-from balsadb.kv.reply import Mapping, Refusal, Reply
+from balsadb.kv.protocol.errors import SESSION_EXPIRED
+from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 

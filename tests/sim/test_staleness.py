@@ -6,7 +6,7 @@ import bisect
 
 import pytest
 
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.refusals import TOO_OLD
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind

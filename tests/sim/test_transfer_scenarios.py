@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.sim import copies
+from balsadb.sim.env import snapshots
 from sim.lab.cluster import LabCluster
 
 CATCH_UP_MS = 12_000
@@ -40,7 +40,7 @@ def test_a_follower_that_ends_while_it_takes_a_state_is_sent_it_again(power_loss
 
 
 def test_a_transfer_goes_on_in_the_middle_of_a_file(monkeypatch):
-    monkeypatch.setattr(copies, "PIECES", (50,))
+    monkeypatch.setattr(snapshots, "PIECES", (50,))
     with LabCluster(3, snapshots=True) as lab:
         follower = lab.servers[3]
         received = follower._received

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.expiring_keys import ExpiringKeys
-from balsadb.kv.reply import Refusal
+from balsadb.kv.apply.expiring_keys import ExpiringKeys
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.messages import Append
 from balsadb.replica.appliers import VERDICTS_MAX
 from balsadb.replica.refusals import DIVERGED

@@ -8,9 +8,9 @@ import random
 import msgspec
 import pytest
 
-from balsadb.kv.batch import ONCE_EXEC, encode_batch
-from balsadb.kv.machine import Outcome, StateMachine
-from balsadb.kv.reply import OK
+from balsadb.kv.apply.machine import Outcome, StateMachine
+from balsadb.kv.protocol.batch import ONCE_EXEC, encode_batch
+from balsadb.kv.protocol.reply import OK
 from balsadb.sim.checkers.linearizability import Verdict, check
 from balsadb.sim.checkers.witness import AppliedOrder, explains
 from balsadb.sim.history import Action

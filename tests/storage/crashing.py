@@ -11,14 +11,14 @@ import sys
 
 import msgspec
 
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import HardState
-from balsadb.storage.datadir import DataDirectory
-from balsadb.storage.files import OsFiles
-from balsadb.storage.opening import open_log
-from balsadb.storage.state import StateDirectory, StateStore
-from balsadb.storage.wal import WalOptions
+from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.storage.directory.opening import open_log
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.storage.wal.log import WalOptions
 from kv.some_log import MEMBERS, SomeLog
 from storage.crash_points import name_of
 from storage.history import CLUSTER, entry

@@ -8,18 +8,18 @@ from pathlib import Path
 
 import msgspec
 
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.bookkeeping import STATE_VERSION, Bookkeeping, encode_bookkeeping
-from balsadb.kv.records import encode_record
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping, encode_bookkeeping
+from balsadb.kv.store.records import encode_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import Configuration, Entry, EntryKind, HardState, Member
-from balsadb.storage.datadir import DataDirectory
-from balsadb.storage.files import OsFiles
-from balsadb.storage.opening import open_log
-from balsadb.storage.state import StateDirectory, StateStore
-from balsadb.storage.wal import Wal, WalOptions
+from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.storage.directory.opening import open_log
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.storage.wal.log import Wal, WalOptions
 
 CLUSTER_TEXT = "1=a:1,2=b:2,3=c:3"
 CLUSTER = Configuration(

@@ -8,9 +8,9 @@ from memory_files import MemoryFiles
 from wal_kit import STORE, Log, entry
 
 from balsadb.raft.types import HardState
-from balsadb.storage.datadir import DataDirectory
-from balsadb.storage.mark import CompactionMark
-from balsadb.storage.records import Codec
+from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.storage.wal.log_start import CompactionMark
+from balsadb.storage.wal.records import Codec
 
 STATE = HardState(7, 2, 1)
 

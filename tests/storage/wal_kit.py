@@ -8,8 +8,8 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.options import Recovered
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import Entry, EntryKind, HardState
-from balsadb.storage.files import Files
-from balsadb.storage.wal import Wal, WalOptions, WalWrite
+from balsadb.storage.io.files import Files
+from balsadb.storage.wal.log import Wal, WalOptions, WalWrite
 
 STORE = bytes(range(16))
 WAL = "/data/wal"

@@ -8,11 +8,11 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.address import is_loopback, parse_address
 from balsadb.cli.claims import claim
 from balsadb.errors import DataError, NoServer, OutcomeUnknown, ProtocolError, UsageError
 from balsadb.server.config import parse_members
-from balsadb.storage.meta import META_BYTES_MAX, Meta, decode_meta
+from balsadb.storage.directory.meta import META_BYTES_MAX, Meta, decode_meta
+from balsadb.util.address import is_loopback, parse_address
 
 HOST: Final = "127.0.0.1"
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
@@ -95,7 +95,7 @@ def _known_ids(given: Mapping[str, object]) -> set[int]:
     # Here and not above: a node that joins nothing asks nothing.
     from balsadb.client.ask import ask, pairs
     from balsadb.client.credentials import make_credentials
-    from balsadb.password_file import read_password_file
+    from balsadb.util.password_file import read_password_file
 
     file = given.get("password_file")
     login = None if file is None else make_credentials(None, read_password_file(str(file)))

@@ -17,7 +17,6 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from balsadb.address import format_address, format_addresses, is_loopback
 from balsadb.cli.flags import Servers, talks
 from balsadb.client.ask import ask
 from balsadb.client.call import Address
@@ -26,7 +25,8 @@ from balsadb.client.encoding import Word
 from balsadb.client.servers import SERVERS_VARIABLE, find_target
 from balsadb.client.tls import CA_VARIABLE, from_environment
 from balsadb.errors import ClientError, NoServer, OutcomeUnknown, UsageError
-from balsadb.password_file import read_password, read_password_file
+from balsadb.util.address import format_address, format_addresses, is_loopback
+from balsadb.util.password_file import read_password, read_password_file
 
 PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
 
@@ -57,7 +57,7 @@ def _missing_flags(address: Address, seconds: float) -> str:
     """Say what a server seems to want that has hung up without a word; nothing when that is not known."""
     tls = from_environment()
     if tls is None:
-        from balsadb.tls import is_spoken_at  # ssl takes a while to import
+        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
 
         with_tls = is_spoken_at(*address, min(seconds, TLS_SECONDS))
         return f"speaks TLS; give --tls-ca FILE, or {CA_VARIABLE}" if with_tls else ""

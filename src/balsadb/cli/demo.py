@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 from types import FrameType
 
-from balsadb.address import format_addresses, parse_address
 from balsadb.testing import LocalCluster, LocalNode
+from balsadb.util.address import format_addresses, parse_address
 
 NODES = 3
 BASE_PORT = 7001

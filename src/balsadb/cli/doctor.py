@@ -10,7 +10,7 @@ from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.survey import survey
 from balsadb.errors import AuthenticationError
-from balsadb.printable import printable
+from balsadb.util.printable import printable
 
 STATUS_OF = {Severity.NOTE: 0, Severity.WARNING: 1, Severity.BROKEN: 3}
 """Exit status by the worst finding; 2 stands for wrong usage in all commands."""

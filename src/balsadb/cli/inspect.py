@@ -12,20 +12,20 @@ from typing import Any, Final
 
 import msgspec
 
-from balsadb.doubles import shortest
 from balsadb.errors import DataError, UsageError
-from balsadb.kv.batch import ASKED
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.databases import keys_among
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import ASKED
+from balsadb.kv.protocol.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status
+from balsadb.kv.store.databases import keys_among
+from balsadb.kv.store.metadata import Bookkeeping
 from balsadb.raft.types import Configuration, Index, Term
-from balsadb.storage.entry_summary import name_position
-from balsadb.storage.inspect import LOOKS, UNCERTAIN, LogReport, Report, Segment, StateReport, at_rest
-from balsadb.storage.inspect import inspect as look
-from balsadb.storage.meta import Meta
-from balsadb.storage.state import Current
-from balsadb.storage.view import committed_machine
+from balsadb.storage.directory.meta import Meta
+from balsadb.storage.repair.entry_summary import name_position
+from balsadb.storage.repair.inspect import LOOKS, UNCERTAIN, LogReport, Report, Segment, StateReport, at_rest
+from balsadb.storage.repair.inspect import inspect as look
+from balsadb.storage.repair.view import committed_machine
+from balsadb.storage.state.rocksdb import Current
+from balsadb.util.doubles import shortest
 
 TERMS_SHOWN = 8
 

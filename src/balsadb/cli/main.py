@@ -301,7 +301,7 @@ def backup(
     balsadb backup s3://backups/db/monday.balsa
     balsadb backup --verify monday.balsa
     """
-    from balsadb.cli import backup as commands
+    from balsadb.cli.backup import taking as commands
 
     if verify:
         commands.verify(file, timeout, as_json)
@@ -365,7 +365,7 @@ def restore(
     balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config node-1.toml
     balsadb restore s3://backups/db --config node-1.toml
     """
-    from balsadb.cli import restore as commands
+    from balsadb.cli.backup import restore as commands
 
     if only_list:
         commands.list_saved(file, timeout)

@@ -6,7 +6,7 @@ import json
 import sys
 from collections.abc import Iterable, Sequence
 
-from balsadb.printable import printable
+from balsadb.util.printable import printable
 
 
 def say(text: str, *, error: bool = False) -> None:

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from balsadb.address import format_address, parse_address
 from balsadb.cli.contact import Contact, MissingFlags, reason
 from balsadb.cli.diagnosis import Answer, Cluster
 from balsadb.client.ask import pairs
@@ -22,6 +21,7 @@ from balsadb.errors import (
     ProtocolError,
     UsageError,
 )
+from balsadb.util.address import format_address, parse_address
 
 THREADS_MAX = 16
 EXPLAIN_SECONDS = 1.0

@@ -17,7 +17,6 @@ from threading import get_ident
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, cast, overload
 
-from balsadb.address import is_ip_address
 from balsadb.client import operations
 from balsadb.client.batch import Batch, as_transaction
 from balsadb.client.call import Address, Call, Close, Connect, Probe, Send
@@ -31,7 +30,8 @@ from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.servers import Turns, describe_failure, is_lasting
 from balsadb.errors import ClientError, ReplyLost, UsageError
-from balsadb.kv.reply import NullArray
+from balsadb.kv.protocol.reply import NullArray
+from balsadb.util.address import is_ip_address
 
 T = TypeVar("T")
 
@@ -422,7 +422,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
 
     async def _probe(self, number: int, address: Address) -> None:
         """Find out whether a server speaks TLS."""
-        from balsadb.tls import is_spoken_at  # ssl takes a while to import
+        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
 
         assert self._loop is not None
         seconds = self._core.options.connect_timeout

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Self
 
-from balsadb.address import format_address
 from balsadb.client.call import Address
 from balsadb.client.credentials import Credentials
 from balsadb.client.encoding import Word, encode, to_python
@@ -17,8 +16,9 @@ from balsadb.client.servers import describe_failure
 from balsadb.client.tls import TlsSetting, client_context
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.resp.decode import ReplyParser
+from balsadb.util.address import format_address
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -136,7 +136,7 @@ def is_refusal(error: OSError) -> bool:
     """Tell whether a server has broken off the TLS handshake, which in TLS 1.3 a client learns only later."""
     if type(error).__module__ != "ssl":
         return False
-    from balsadb.tls import REFUSALS
+    from balsadb.util.tls import REFUSALS
 
     return getattr(error, "reason", None) in REFUSALS
 

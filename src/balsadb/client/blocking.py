@@ -27,7 +27,7 @@ from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.client.sockets import Sockets
 from balsadb.errors import ClientError, NotApplied, ReplyLost
-from balsadb.kv.reply import NullArray
+from balsadb.kv.protocol.reply import NullArray
 
 T = TypeVar("T")
 

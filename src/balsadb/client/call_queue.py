@@ -27,7 +27,7 @@ from balsadb.errors import (
     ReplyLost,
     SessionExpired,
 )
-from balsadb.kv.reply import OK, QUEUED, Refusal
+from balsadb.kv.protocol.reply import OK, QUEUED, Refusal
 
 _BEFORE_IT_WAS_LOOKED_AT: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 

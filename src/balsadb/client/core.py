@@ -28,7 +28,6 @@ from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Any, Final
 
-from balsadb.address import format_address
 from balsadb.client.call import (
     SPEAKS_TLS,
     Action,
@@ -49,7 +48,8 @@ from balsadb.client.encoding import Command, Kind, encode
 from balsadb.client.server_selector import ServerSelector, read_members
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.util.address import format_address
 
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 """Every node answers it at once, with all members, the leader first."""

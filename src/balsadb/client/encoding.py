@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Any
 
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.reply import Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import Mapping, NullArray, Refusal, Reply, Status
 
 ARGUMENTS_MAX = 65_536
 """Arguments of one command, as the server counts them."""

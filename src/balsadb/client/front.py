@@ -8,7 +8,6 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
-from balsadb.address import format_addresses
 from balsadb.client.call import Address, ClerkOptions
 from balsadb.client.core import ClerkCore
 from balsadb.client.credentials import make_credentials
@@ -17,6 +16,7 @@ from balsadb.client.operations import Operation
 from balsadb.client.servers import find_target
 from balsadb.client.tls import TlsSetting, client_context, from_environment
 from balsadb.errors import UsageError
+from balsadb.util.address import format_addresses
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar

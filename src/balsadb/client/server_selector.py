@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from math import inf
 from typing import Final
 
-from balsadb.address import format_addresses
 from balsadb.client.call import Address, ClerkOptions, Random
 from balsadb.errors import UsageError
+from balsadb.util.address import format_addresses
 
 MEMBERS_MAX: Final = 64
 """Members that a server may tell of; a longer list is not believed."""

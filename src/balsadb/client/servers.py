@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 from urllib.parse import unquote
 
-from balsadb.address import DEFAULT_SERVERS, parse_addresses
 from balsadb.errors import UsageError
+from balsadb.util.address import DEFAULT_SERVERS, parse_addresses
 
 SERVERS_VARIABLE = "BALSADB_SERVERS"
 
@@ -147,7 +147,7 @@ def describe_failure(error: OSError) -> str:
     if isinstance(error, ConnectionRefusedError):
         return "connection refused"  # several addresses of one name give a text of their own
     if type(error).__module__ == "ssl":
-        from balsadb.tls import describe  # ssl was imported to get here
+        from balsadb.util.tls import describe  # ssl was imported to get here
 
         return describe(error)
     return (error.strerror or str(error) or type(error).__name__).lower()

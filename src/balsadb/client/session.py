@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.client.encoding import Command, bulk
-from balsadb.kv.limits import SESSION_WINDOW
+from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
 """Renewals that fall into one time to live, so that one may fail."""

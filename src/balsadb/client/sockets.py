@@ -225,7 +225,7 @@ class Sockets:
 
     def _probe(self, number: int, address: Address) -> None:
         """Find out whether a server speaks TLS. All threads wait for that, but only once for each server."""
-        from balsadb.tls import is_spoken_at  # ssl takes a while to import
+        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
 
         found = is_spoken_at(*address, self.core.options.connect_timeout)
         self.core.probed(number, found, time.monotonic())

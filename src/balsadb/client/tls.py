@@ -133,7 +133,7 @@ class TlsClient:
 
 @lru_cache(maxsize=8)
 def _make(setting: Tls) -> SSLContext:
-    from balsadb import tls  # ssl takes a while to import, so only where it is used
+    from balsadb.util import tls  # ssl takes a while to import, so only where it is used
 
     context = tls.calling_context()
     tls.trust(context, setting.ca, "--tls-ca")

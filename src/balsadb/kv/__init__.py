@@ -1,11 +1,16 @@
 """The replicated state machine: what the database *is*, without any network, disk or clock.
 
-The log says which batches of commands ran and in which order; this package says what they do. An entry's
-payload is a `batch`: its origin, its number there, and argument vectors. `machine.StateMachine` decides
-whether the batch is due (rules P2 and P5: each once, in the order of its origin, members only) and hands the
-vectors to `execution`, which finds each command in the `table` and runs its handler from `commands/` against
-the `keyspace`. The keyspace checks lengths and the entry's budget (rule S5), stamps the key's revision, and
-keeps records in a `store`. What comes back are `reply` values; `resp` gives them a form.
+The log says which batches of commands ran and in which order; this package says what they do.
+
+    apply/     takes an entry's batch once and in order (rules P2, P5), and runs its commands
+    commands/  the command table and the handlers
+    state/     the keyspace as commands see it, sessions, scripts
+    rdb/       Redis' format of values, for DUMP and RESTORE
+    types/     hashes, sorted sets, streams and their B+-tree
+    store/     records in memory in front of those on disk, and checkpoints
+    protocol/  replies, errors, limits, feature levels, the format of a batch
+
+Each imports only those below it.
 
 Three properties hold everything together:
 

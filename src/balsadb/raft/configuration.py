@@ -12,8 +12,8 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import InvariantError, ProtocolError
-from balsadb.messagepack import Decoder
 from balsadb.raft.types import Configuration, Index, NodeId
+from balsadb.util.messagepack import Decoder
 
 _DECODER: Final = Decoder(Configuration)
 

@@ -11,11 +11,11 @@ from typing import Any
 
 from redis.connection import parse_url
 
-from balsadb.address import DEFAULT_SERVERS, format_address, is_ip_address, parse_addresses
 from balsadb.client.call import Address
 from balsadb.client.servers import SCHEMES, SERVERS_VARIABLE, find_target
 from balsadb.client.tls import from_environment
 from balsadb.errors import UsageError
+from balsadb.util.address import DEFAULT_SERVERS, format_address, is_ip_address, parse_addresses
 
 
 def read_servers(host: str, port: int | str | None) -> tuple[Address, ...]:

@@ -21,7 +21,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.faults import ALL_COMMANDS, EXPIRY
+from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY
 from balsadb.raft.entry import payload_of
 from balsadb.raft.messages import ApplyReport
 from balsadb.raft.quorum import Halves, is_quorum_of
@@ -49,7 +49,7 @@ class Appliers(msgspec.Struct, frozen=True, array_like=True):
     skipped: Index = 0
     """The entry that this one has a verdict about; 0 for none."""
     positions: tuple[int, ...] = ()
-    """What of it is to be skipped (`kv.faults`), in addition to what earlier verdicts have said."""
+    """What of it is to be skipped (`kv.state.faults`), in addition to what earlier verdicts have said."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Appliers)

@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from balsadb.kv.awaited import awaited_by
+from balsadb.kv.apply.blocking import awaited_by
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.sessions import last_attempt
-from balsadb.kv.history import Change
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.observed import UNOWNED
-from balsadb.kv.refusals import WRONG_TYPE
-from balsadb.kv.reply import Blocked, Refusal, Reply
+from balsadb.kv.protocol.errors import WRONG_TYPE
+from balsadb.kv.protocol.reply import Blocked, Refusal, Reply
+from balsadb.kv.state.change_feed import Change
+from balsadb.kv.state.side_effects import UNOWNED
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request, RequestKind

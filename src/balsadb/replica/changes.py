@@ -11,15 +11,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from balsadb.address import format_address, parse_address
 from balsadb.errors import UsageError
-from balsadb.kv.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
 from balsadb.raft.configuration import fingerprint
 from balsadb.raft.membership import Verdict
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
 from balsadb.replica.request import Command, Request
+from balsadb.util.address import format_address, parse_address
 
 PAUSE_MS: Final = 50
 """Pause before a request that could not begin is put again."""

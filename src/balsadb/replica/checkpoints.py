@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.checkpoint import Checkpoint
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.node import Node
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.types import Index, NodeId

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import has_appliers, payload_of
 from balsadb.raft.types import Entry, EntryKind

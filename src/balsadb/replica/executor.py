@@ -12,18 +12,18 @@ from collections import deque
 from typing import Final
 
 from balsadb.errors import DataError
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.checkpoint import Base
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.changes import NOT_KEPT
-from balsadb.kv.event_classes import FOLLOWED, show_classes
-from balsadb.kv.faults import ALL_COMMANDS, EntryFailed, Fault
-from balsadb.kv.features import TYPES
-from balsadb.kv.limits import READS_BYTES_MAX
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.refusals import TOO_MUCH
-from balsadb.kv.reply import Reply
-from balsadb.kv.reply_size import reply_bytes
-from balsadb.kv.sessions import Sessions
+from balsadb.kv.protocol.errors import TOO_MUCH
+from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import READS_BYTES_MAX
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.reply_size import reply_bytes
+from balsadb.kv.state.faults import ALL_COMMANDS, EntryFailed, Fault
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.store.checkpoint import Base
+from balsadb.kv.store.metadata import Bookkeeping
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node
@@ -403,7 +403,7 @@ class Executor:
     def install(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> bool:
         """Go on from a state of another node, which is durably in place here (rule C4).
 
-        `sessions` are those of the base, when they were read already (`kv.machine.load_sessions`).
+        `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).
 
         False: ignored, because this node has applied as much meanwhile.
         """

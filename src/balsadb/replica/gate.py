@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.faults import Fault
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.state.faults import Fault
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node
 from balsadb.raft.types import Entry, Index

@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from balsadb.kv.faults import Fault
+from balsadb.kv.state.faults import Fault
 from balsadb.raft.types import Index, NodeId
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from balsadb.kv.features import AGREED, NEWEST, TYPES, UNSHARED
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.reply import Refusal
-from balsadb.kv.table import lookup
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, UNSHARED
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.types import NodeId
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals

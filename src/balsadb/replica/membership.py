@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import LocalFault
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.replica.identity import exchanged
 from balsadb.replica.refusals import NOT_YET, removed_refusal

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from balsadb.errors import InvariantError
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.replica.request import ConnectionOrder, Request
 from balsadb.replica.waiters import Waiters
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD
-from balsadb.kv.features import NEWEST, TYPES
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.raft.clock import worth_saying
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Node, Role

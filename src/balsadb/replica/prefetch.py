@@ -15,11 +15,11 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from balsadb.kv.checkpoint import Base
-from balsadb.kv.headers import is_header
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.prefetch import Need, Needs
-from balsadb.kv.records import Record
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.prefetch import Need, Needs
+from balsadb.kv.store.checkpoint import Base
+from balsadb.kv.store.headers import is_header
+from balsadb.kv.store.records import Record
 from balsadb.raft.entry import payload_of
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.limits import ReplicaOptions

@@ -22,9 +22,9 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 
 from balsadb.errors import InvariantError
-from balsadb.kv.batch import encode_batch
-from balsadb.kv.batch_content import Batch, SelectedAsker, SelectedBatch
-from balsadb.kv.reply import Reply
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.batch_types import Batch, SelectedAsker, SelectedBatch
+from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Term
 from balsadb.replica.batching.wait import Wait
@@ -76,7 +76,7 @@ class Proposals:
         self._refused_ms = -1
         """When Raft last refused a payload; the next attempt waits for a tick after it."""
         self.level = 0
-        """Feature level of the batches that are made from now on (`kv.features`)."""
+        """Feature level of the batches that are made from now on (`kv.protocol.features`)."""
         self.batching = WriteBatching(node, options)
         self.wait = Wait.NOT
         """Until when the queue waits for others."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.types import Index, NodeId
 
 LOADING: Final = Refusal(b"LOADING BalsaDB is replaying its log")

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.faults import Fault
-from balsadb.kv.features import ROBUST
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.reply import Refusal
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.state.faults import Fault
 from balsadb.raft.messages import ApplyReport
 from balsadb.raft.node import Node, Role
 from balsadb.raft.quorum import is_quorum_of

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.checkpoint import Base, Checkpoint
-from balsadb.kv.features import NEWEST
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.observed import Stopwatch
-from balsadb.kv.records import Record
-from balsadb.kv.refusals import Refused
-from balsadb.kv.reply import Refusal
-from balsadb.kv.sessions import Sessions
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.state.side_effects import Stopwatch
+from balsadb.kv.store.checkpoint import Base, Checkpoint
+from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.records import Record
 from balsadb.raft.messages import ApplyReport, Message, Propose
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
@@ -25,7 +25,6 @@ from balsadb.replica.changes import Changes
 from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.checksums import Checksums
 from balsadb.replica.disk import DiskPace
-from balsadb.replica.durability import Durability
 from balsadb.replica.effects import Effects
 from balsadb.replica.executor import Executor
 from balsadb.replica.gate import ApplyGate
@@ -50,6 +49,7 @@ from balsadb.replica.refusals import (
 from balsadb.replica.repair import Repair
 from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request, RequestKind
+from balsadb.replica.wait_command import Durability
 from balsadb.replica.waiters import FOR_EVER, Waiters
 
 # Found once here: to look into an enumeration takes longer than the rest of a request's way.
@@ -410,7 +410,7 @@ class Replica:
     def install(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> bool:
         """Go on from a state of another node, which is durably in place here (rule C4).
 
-        `sessions` are those of the base, when they were read already (`kv.machine.load_sessions`).
+        `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).
 
         False: ignored, because this node has applied as much meanwhile.
         """

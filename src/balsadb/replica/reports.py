@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.features import ROBUST
-from balsadb.kv.machine import StateMachine
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.raft.messages import ApplyReport, Message
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, NodeId

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, TypeAlias
 
-from balsadb.kv.reply import Reply
+from balsadb.kv.protocol.reply import Reply
 
 Command: TypeAlias = list[bytes]
 """An argument vector; the first element names the command."""
@@ -78,7 +78,7 @@ class Request:
         self.order = order
         self.kind = kind
         self.commands = commands
-        """Of a WRITE: what goes into the log (flat, see `kv.batch`). Of a read: the reads in order."""
+        """Of a WRITE: what goes into the log (flat, see `kv.protocol.batch`). Of a read: the reads in order."""
         self.reads = reads
         """Of a WRITE: local slots (position in `commands`, command), ascending."""
         self.answers = answers

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from itertools import accumulate
 
-from balsadb.kv.names import key_of
-from balsadb.kv.observed import Changes
+from balsadb.kv.state.side_effects import Changes
+from balsadb.kv.store.key_encoding import key_of
 from balsadb.raft.types import Index
 from balsadb.replica.proposals import Payload
 from balsadb.replica.request import ConnectionOrder, Request

@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from balsadb.kv.awaited import Awaited
-from balsadb.kv.history import Change
-from balsadb.kv.names import followed
-from balsadb.kv.reply import Blocked
+from balsadb.kv.apply.blocking import Awaited
+from balsadb.kv.protocol.reply import Blocked
+from balsadb.kv.state.change_feed import Change
+from balsadb.kv.store.key_encoding import followed
 from balsadb.replica.request import Request
 
 FOR_EVER: Final = 2**62

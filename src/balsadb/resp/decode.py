@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, Status
 from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
 
 BULK_BYTES_MAX: Final = 64 * 1024 * 1024

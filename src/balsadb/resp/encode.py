@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.doubles import shortest
-from balsadb.kv.reply import (
+from balsadb.kv.protocol.reply import (
     OK,
     Distinct,
     Keyed,
@@ -20,6 +19,7 @@ from balsadb.kv.reply import (
     Status,
     Text,
 )
+from balsadb.util.doubles import shortest
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")

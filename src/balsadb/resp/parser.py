@@ -22,9 +22,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.pieces import Pieces
 from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
+from balsadb.util.pieces import Pieces
 
 ARGUMENTS_MAX: Final = 65_536
 """Arguments of one command. Redis allows 2^31; no sane client sends that many."""

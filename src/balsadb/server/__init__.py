@@ -1,11 +1,20 @@
 """One process of the database: the replica with its sockets, files, threads and clock.
 
-    config.py        settings, checked before anything is opened
-    runtime/         start and stop, the drive loop, the disk
-    clients/         the client port: connections, commands, subscribers
-    peers/           the other nodes: connections, admission, states that are sent
-    security/        certificates, passwords, users
-    observability/   events, metrics, /status, the dashboard
+    process.py   the event loop and signals
+    node.py      wires all parts, starts and stops them
+    http/        the HTTP port and the dashboard
+    status/      what /status and /metrics report
+    backup/      backups on request and on a schedule
+    clients/     the client port
+    auth/        passwords and logins
+    peers/       the other nodes: connections, admission, snapshot transfers
+    tls/         certificates and handshakes
+    runtime/     the drive loop, the disk, the clocks
+    config.py    settings, checked before anything is opened
+    telemetry/   the event log and counters
+    sockets.py   socket options
+
+Each imports only those below it.
 
 Nothing is decided here that could differ between two runs of the same inputs: that is the replica's part.
 docs/architecture/server.md tells how the parts work together.

@@ -18,11 +18,11 @@ from typing import Any
 
 import msgspec
 
-from balsadb.address import format_address, parse_address
 from balsadb.errors import UsageError
 from balsadb.raft.types import NUMBER_MAX
-from balsadb.server.observability.event_log import FORMATS, TEXT
-from balsadb.text_file import read_text
+from balsadb.server.telemetry.event_log import FORMATS, TEXT
+from balsadb.util.address import format_address, parse_address
+from balsadb.util.text_file import read_text
 
 MIB = 1024 * 1024
 

@@ -10,7 +10,7 @@ import struct
 import sys
 from typing import Final, Protocol
 
-from balsadb.address import format_address
+from balsadb.util.address import format_address
 
 KEEPALIVE_IDLE_S: Final = 60
 """A silent connection is probed after this."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from balsadb.kv.batch_content import Batch
+from balsadb.kv.protocol.batch_types import Batch
 from balsadb.raft.types import NodeId
 
 RAISES: Final = b"raises"

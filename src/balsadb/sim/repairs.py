@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from balsadb.kv.faults import Fault
+from balsadb.kv.state.faults import Fault
 from balsadb.raft.quorum import halves_of, is_quorum_of
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.replica.incidents import Disputed, Diverged, Incident

@@ -14,9 +14,9 @@ from enum import Enum
 import msgspec
 
 from balsadb.sim.checkers.reduction import explain
+from balsadb.sim.env.hangs import Hang, ending_hangs
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan
-from balsadb.sim.hangs import Hang, ending_hangs
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.trace import explaining

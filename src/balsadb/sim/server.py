@@ -18,9 +18,9 @@ import google_crc32c
 from msgspec import structs
 
 from balsadb.errors import DataError, EntriesLost, LocalFault
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.features import NEWEST
-from balsadb.kv.observed import Publication
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.store.metadata import Bookkeeping
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step
@@ -39,23 +39,23 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.witness import AppliedOrder
-from balsadb.sim.clerks import ClientPort
-from balsadb.sim.connections import Connections, Door, Host
-from balsadb.sim.copies import Received, SimulatedIncoming, SimulatedOutgoing
-from balsadb.sim.disk import Disk, Interrupted
+from balsadb.sim.env.connections import Connections, Door, Host
+from balsadb.sim.env.disk import Disk, Interrupted
+from balsadb.sim.env.log_disk import SimulatedLogDisk
+from balsadb.sim.env.loop import ProcessLoop
+from balsadb.sim.env.network import Network
+from balsadb.sim.env.scheduler import Scheduler
+from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutgoing
+from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
-from balsadb.sim.log_disk import SimulatedLogDisk
-from balsadb.sim.loop import ProcessLoop
-from balsadb.sim.network import Network
-from balsadb.sim.scheduler import Scheduler
-from balsadb.sim.state import SimulatedState, SimulatedStore
 from balsadb.sim.watched import Reference, WatchedMachine
-from balsadb.storage.datadir import DataDirectory
-from balsadb.storage.opening import open_log
-from balsadb.storage.state import StateDirectory, StateStore
-from balsadb.storage.transfer import Outgoing
-from balsadb.storage.wal import Wal, WalOptions, WalWrite
+from balsadb.sim.workloads.clerks import ClientPort
+from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.storage.directory.opening import open_log
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.storage.state.transfer import Outgoing
+from balsadb.storage.wal.log import Wal, WalOptions, WalWrite
 
 FILE_OPERATIONS_MAX = 12
 """A process that ends in the middle of a start or a write does so before one of this many file operations."""
@@ -274,7 +274,7 @@ class Server:
         self._run(self.replica)
 
     def _run(self, replica: Replica) -> None:
-        """Let the process run, as `server.runtime.node` does it."""
+        """Let the process run, as `server.node` does it."""
         assert self._wal is not None
         assert self._store is not None
         self._loop = self._new_loop()
@@ -320,7 +320,7 @@ class Server:
     def _initial(self) -> Configuration:
         """Return the configuration before the first one in the log, as far as this server knows.
 
-        One that joins takes that of the day, without itself; see `server.runtime.node`.
+        One that joins takes that of the day, without itself; see `server.node`.
         """
         if self.joins is None:
             return self._world.configuration

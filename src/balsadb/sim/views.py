@@ -7,8 +7,8 @@ from typing import Protocol
 
 from balsadb.raft.types import NodeId
 from balsadb.replica.replica import Replica
-from balsadb.sim.network import Network
-from balsadb.sim.scheduler import Scheduler
+from balsadb.sim.env.network import Network
+from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.watched import Reference
 
 

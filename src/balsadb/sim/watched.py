@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from balsadb.kv.batch_content import Batch
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.checkpoint import Base
-from balsadb.kv.faults import ALL_COMMANDS
-from balsadb.kv.features import ROBUST
-from balsadb.kv.machine import Outcome, StateMachine
-from balsadb.kv.observed import Publication
-from balsadb.kv.records import Record
-from balsadb.kv.sessions import Sessions
+from balsadb.kv.apply.machine import Outcome, StateMachine
+from balsadb.kv.protocol.batch_types import Batch
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.state.faults import ALL_COMMANDS
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.store.checkpoint import Base
+from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.records import Record
 from balsadb.raft.types import NodeId
 from balsadb.sim.bugs import DRIFTS, Bugs, PlantedError
 from balsadb.sim.checkers.verdicts import EqualVerdicts

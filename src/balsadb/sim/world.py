@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import google_crc32c
 
-from balsadb.kv.observed import Publication
+from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.core import Core
 from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
@@ -20,8 +20,6 @@ from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Te
 from balsadb.replica import Replica
 from balsadb.replica.incidents import Incident
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.sim.any_command import AnyCommandClient
-from balsadb.sim.bulk import BulkClient
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
 from balsadb.sim.checkers.ledger import check_ledger
@@ -31,26 +29,28 @@ from balsadb.sim.checkers.log_time import LogTime
 from balsadb.sim.checkers.promises import check_restart
 from balsadb.sim.checkers.reduction import shortest_prefix
 from balsadb.sim.checkers.witness import AppliedOrder
-from balsadb.sim.clerks import ClerkClient
-from balsadb.sim.clients import Client
-from balsadb.sim.connections import Connections
+from balsadb.sim.env.connections import Connections
+from balsadb.sim.env.network import Network
+from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan, draw
-from balsadb.sim.feeds import Feeds
 from balsadb.sim.history import Action, Operation
 from balsadb.sim.members import MemberWatch
 from balsadb.sim.nemesis import Nemesis
-from balsadb.sim.network import Network
-from balsadb.sim.prober import Prober
 from balsadb.sim.repairs import Repairs
-from balsadb.sim.scheduler import Scheduler
 from balsadb.sim.server import Server
-from balsadb.sim.sessions import SessionClient
 from balsadb.sim.trace import Event, message_event
-from balsadb.sim.types import TypesClient
-from balsadb.sim.users import Guest
-from balsadb.sim.visitor import Visitor
 from balsadb.sim.watched import Reference, WatchedMachine
+from balsadb.sim.workloads.any_command import AnyCommandClient
+from balsadb.sim.workloads.bulk import BulkClient
+from balsadb.sim.workloads.clerks import ClerkClient
+from balsadb.sim.workloads.clients import Client
+from balsadb.sim.workloads.feeds import Feeds
+from balsadb.sim.workloads.prober import Prober
+from balsadb.sim.workloads.sessions import SessionClient
+from balsadb.sim.workloads.types import TypesClient
+from balsadb.sim.workloads.users import Guest
+from balsadb.sim.workloads.visitor import Visitor
 
 SAFETY_US = 6_000_000
 """Length of the safety phase."""

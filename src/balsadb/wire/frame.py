@@ -22,9 +22,9 @@ import msgspec
 from msgspec import Meta
 
 from balsadb.errors import InvariantError, ProtocolError
-from balsadb.pieces import Pieces
 from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
+from balsadb.util.pieces import Pieces
 from balsadb.wire.handshake import PROTOCOL_VERSION, Challenge, Greeting, Hello, Proof, Refused, Welcome
 from balsadb.wire.transfer import Transfer
 

@@ -12,7 +12,7 @@ from balsadb.cli.migration import copying
 from balsadb.cli.migration.files import scratch
 from balsadb.cli.migration.selection import Selection
 from balsadb.errors import DataError, UsageError
-from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.rdb.payload import write_length, write_string
 from e2e.migration.made_files import (
     FAR_MS,

@@ -13,7 +13,7 @@ from balsadb.cli.migration.target import Target
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.credentials import make_credentials
 from balsadb.errors import UsageError
-from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.rdb.payload import unseal
 from e2e.migration.made_files import (
     FAR_MS,

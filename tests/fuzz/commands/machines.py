@@ -5,25 +5,25 @@ from __future__ import annotations
 import tracemalloc
 from collections.abc import Callable
 
-from balsadb.kv.awaited import awaited_by
-from balsadb.kv.batch import ASKED, encode_batch
-from balsadb.kv.batch_content import SelectedAsker
-from balsadb.kv.bookkeeping import decode_bookkeeping
-from balsadb.kv.features import TYPES
-from balsadb.kv.headers import is_header
-from balsadb.kv.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
-from balsadb.kv.lua.limits import STEPS_MAX
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.memory import MemoryBase
-from balsadb.kv.prefetch import Need, Needs
-from balsadb.kv.reply import Blocked, Refusal, Reply
-from balsadb.kv.reply_size import value_bytes
-from balsadb.kv.users import DEFAULT
+from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.apply.blocking import awaited_by
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.prefetch import Need, Needs
+from balsadb.kv.protocol.batch import ASKED, encode_batch
+from balsadb.kv.protocol.batch_types import SelectedAsker
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.reply import Blocked, Refusal, Reply
+from balsadb.kv.protocol.reply_size import value_bytes
+from balsadb.kv.store.headers import is_header
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.prefetch import read_rest
 from balsadb.sim.commands import is_repeatable
-from balsadb.storage.state import KEYS_AT_ONCE
+from balsadb.storage.state.rocksdb import KEYS_AT_ONCE
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
 CACHE_BYTES = 2_000

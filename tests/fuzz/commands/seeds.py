@@ -6,9 +6,9 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from balsadb.kv.batch import EXEC, ONCE_EXEC
-from balsadb.kv.reply import Reply
-from balsadb.sim.hangs import Hang, ending_hangs
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.kv.protocol.reply import Reply
+from balsadb.sim.env.hangs import Hang, ending_hangs
 from fuzz.commands.machines import Finding, Machines
 from fuzz.commands.steps import Plan, Step
 

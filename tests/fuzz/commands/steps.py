@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from balsadb.kv.command import Kind
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import NEWEST, TYPES
-from balsadb.kv.table import lookup
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.sim.commands import CommandGenerator
 
 START_MS = 1_700_000_000_000

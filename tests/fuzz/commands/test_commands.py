@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from balsadb.kv.batch import encode_batch
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.features import NEWEST, UNSHARED
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.reply import Refusal
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.features import NEWEST, UNSHARED
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.sim.commands import CALLABLE, CommandGenerator
 from balsadb.sim.commands.generator import Form
 from balsadb.sim.commands.syntax import draw_words

@@ -4,14 +4,14 @@ import sys
 
 from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
-_SPINNING_READ = ("kv.execution:_run", "space.position = position  # a read that follows", "pass  #")
+_SPINNING_READ = ("kv.apply.execution:_run", "space.position = position  # a read that follows", "pass  #")
 
 COMMANDS = (
     fuzzed(
         "PFCOUNT of full registers divides by zero",
         "S4",
         100,
-        ("kv.hyperloglog:estimate", "if not total:", "if False:"),
+        ("kv.types.hyperloglog:estimate", "if not total:", "if False:"),
     ),
     fuzzed("a blocking read behind a transaction is run again for ever", "S5", 100, _SPINNING_READ),
     mutant(
@@ -21,14 +21,14 @@ COMMANDS = (
         "a new consumer counts in the size of its stream only after a restart",
         "S4",
         100,
-        ("kv.streams:Group._add_consumer", "self._collection.size += weight(consumer)", "pass"),
+        ("kv.types.streams:Group._add_consumer", "self._collection.size += weight(consumer)", "pass"),
     ),
     fuzzed(
         "DEL holds all values at once",
         "S5",
         100,
-        ("kv.keyspace:Keyspace.header", "self.records.peek(", "self.records.cell("),
-        ("kv.keyspace:Keyspace.header", "header_of(cell.record())", "cell.record()"),
+        ("kv.state.keyspace:Keyspace.header", "self.records.peek(", "self.records.cell("),
+        ("kv.state.keyspace:Keyspace.header", "header_of(cell.record())", "cell.record()"),
     ),
     fuzzed(
         "MEMORY USAGE counts a page of large elements as any other",
@@ -40,7 +40,7 @@ COMMANDS = (
         "a script nests deeper than Python allows",
         "S4",
         100,
-        ("kv.lua.execution:Program.run", "limit + FRAMES_MAX", "limit"),
+        ("lua.execution:Program.run", "limit + FRAMES_MAX", "limit"),
     ),
 )
 if (3, 12) <= sys.version_info < (3, 12, 2):  # these bound recursion through C tightly
@@ -50,7 +50,7 @@ if (3, 12) <= sys.version_info < (3, 12, 2):  # these bound recursion through C 
             "S4",
             100,
             (
-                "kv.lua.runtime:function_of",
+                "lua.runtime.support:function_of",
                 "return call_table",
                 "return type('Called', (), {'__call__': lambda _, *arguments: call_table(*arguments)})()",
             ),

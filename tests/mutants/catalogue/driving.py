@@ -10,7 +10,7 @@ DRIVING = (
     scripted(
         "an empty read of the log is dropped",
         "B2",
-        "server/test_driver.py::test_a_read_of_the_log_that_finds_nothing_is_told_too",
+        "server/runtime/test_driver.py::test_a_read_of_the_log_that_finds_nothing_is_told_too",
         (
             "server.runtime.driver:Driver._fetched",
             "self.replica.fetched(fetch, tuple(done.result()))",
@@ -51,8 +51,8 @@ DRIVING = (
         "the first write of a new file goes to the old one",
         "W3",
         40,
-        ("storage.wal:Wal.execute", "self._file.close()", "pass"),
-        ("storage.wal:Wal.execute", "self._file = new.file", "pass"),
+        ("storage.wal.log:Wal.execute", "self._file.close()", "pass"),
+        ("storage.wal.log:Wal.execute", "self._file = new.file", "pass"),
     ),
     mutant(
         "a write counts before it is on disk",
@@ -119,7 +119,7 @@ DRIVING = (
     scripted(
         "a failure to make the next file of the log is passed over",
         "W4",
-        "server/test_driver.py::test_a_thread_that_fails_at_the_log_stops_the_node",
+        "server/runtime/test_driver.py::test_a_thread_that_fails_at_the_log_stops_the_node",
         ("server.runtime.driver:Driver._expect", "done.result()", "pass"),
     ),
     mutant(
@@ -178,7 +178,7 @@ DRIVING = (
         "S6, S7",
         100,
         (
-            "kv.keyspace:Keyspace.version",
+            "kv.state.keyspace:Keyspace.version",
             "record = self.header(key)",
             "record = self.records.get(self.name(key))",
         ),
@@ -188,7 +188,7 @@ DRIVING = (
         "a FLUSHALL in a transaction does not reach the disk",
         "C1, S5",
         40,
-        ("kv.checkpoint:Checkpoint.build", "batch.clear()", "pass"),
+        ("kv.store.checkpoint:Checkpoint.build", "batch.clear()", "pass"),
         focus=BULK,
     ),
 )

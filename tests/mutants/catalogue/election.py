@@ -38,7 +38,7 @@ ELECTION = (
         "paper, figure 2",
         200,
         (
-            "storage.records:Codec.hard_state",
+            "storage.wal.records:Codec.hard_state",
             "state.term, state.vote, state.commit",
             "state.term, 0, state.commit",
         ),
@@ -196,7 +196,7 @@ ELECTION = (
         "paper, figure 2",
         40,
         (
-            "storage.recovery:Replay.finish",
+            "storage.wal.recovery:Replay.finish",
             "hard_state=state,",
             "hard_state=HardState(state.term, 0, state.commit),",
         ),

@@ -66,7 +66,7 @@ FEED_BUGS = (
         (
             "replica.replica:Replica._dispatch",
             "self._proposals.add(request)",
-            "self._proposals.add(request); from balsadb.kv.observed import Publication; "
+            "self._proposals.add(request); from balsadb.kv.state.side_effects import Publication; "
             "self._observed.messages += "
             "[Publication(argv[1], argv[2], False) for argv in request.commands if argv[0] == b'PUBLISH']",
         ),
@@ -77,7 +77,7 @@ FEED_BUGS = (
         "S4",
         40,
         (
-            "server.clients.subscriptions:Subscriptions.publish",
+            "server.clients.services.subscriptions:Subscriptions.publish",
             "for message in messages:",
             "for message in reversed(messages):",
         ),
@@ -130,14 +130,14 @@ FEED_BUGS = (
         "changes are passed over in silence after an installed state",
         "C4",
         40,
-        ("kv.machine:StateMachine._load", "self._space.history.begin(bookkeeping.index)", "pass"),
+        ("kv.apply.machine:StateMachine._load", "self._space.history.begin(bookkeeping.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
         "after a start a node claims to know all changes",
         "C4",
         40,
-        ("kv.machine:StateMachine._load", "history.begin(bookkeeping.index)", "history.begin(0)"),
+        ("kv.apply.machine:StateMachine._load", "history.begin(bookkeeping.index)", "history.begin(0)"),
         focus=CALM,
     ),
     mutant(
@@ -145,7 +145,7 @@ FEED_BUGS = (
         "S4",
         10,
         (
-            "kv.history:History.behind",
+            "kv.state.change_feed:History.behind",
             "bisect_right(self._indexes, index,",
             "bisect_right(self._indexes, index - 1,",
         ),
@@ -155,14 +155,14 @@ FEED_BUGS = (
         "a revision is found too old one change late",
         "S4",
         40,
-        ("kv.history:History.reaches", "self.oldest", "self.oldest - 1"),
+        ("kv.state.change_feed:History.reaches", "self.oldest", "self.oldest - 1"),
         focus=CALM,
     ),
     mutant(
         "an expired key is no change",
         "S6",
         40,
-        ("kv.machine:StateMachine._advance", "self.observed.disown()", "self.observed.changes = {}"),
+        ("kv.apply.machine:StateMachine._advance", "self.observed.disown()", "self.observed.changes = {}"),
         focus=FEEDS,
     ),
     mutant(

@@ -14,68 +14,68 @@ def guard(name: str, scenario: str, *edits: tuple[str, str, str]) -> Mutant:
 PORTS = (
     guard(
         "a peer port is open to other machines",
-        "server/test_protection.py::test_a_peer_port_beyond_this_machine_needs_certificates_or_a_secret",
+        "server/auth/test_protection.py::test_a_peer_port_beyond_this_machine_needs_certificates_or_a_secret",
         (
-            "server.security.protection:check",
+            "server.auth.protection:check",
             "is_exposed(config.peer_listen) and not knows_peers(config)",
             "False",
         ),
     ),
     guard(
         "a client port is open to other machines",
-        "server/test_protection.py::test_a_client_port_beyond_this_machine_needs_tls_or_a_password",
+        "server/auth/test_protection.py::test_a_client_port_beyond_this_machine_needs_tls_or_a_password",
         (
-            "server.security.protection:check",
+            "server.auth.protection:check",
             "config.tls_cert is None and not _has_passwords(config)",
             "False",
         ),
     ),
     guard(
         "a port with TLS and no client authentication gives no warning",
-        "server/test_protection.py::test_tls_without_client_authentication_gets_a_warning",
-        ("server.security.protection:check", "elif not knows_clients(config):", "elif False:"),
+        "server/auth/test_protection.py::test_tls_without_client_authentication_gets_a_warning",
+        ("server.auth.protection:check", "elif not knows_clients(config):", "elif False:"),
     ),
     guard(
         "an insecure node says nothing",
-        "server/test_protection.py::test_insecure_is_said_once_at_every_start",
-        ("server.security.protection:check", 'roles = " and as ".join(problems)', "return"),
+        "server/auth/test_protection.py::test_insecure_is_said_once_at_every_start",
+        ("server.auth.protection:check", 'roles = " and as ".join(problems)', "return"),
     ),
     guard(
         "HTTP gives backups to other machines",
-        "server/test_http_tls.py::test_without_tls_it_gives_no_backup_beyond_this_machine",
-        ("server.observability.http:_backup", "if not access.knows(request):", "if False:"),
+        "server/http/test_tls.py::test_without_tls_it_gives_no_backup_beyond_this_machine",
+        ("server.http.server:_backup", "if not access.knows(request):", "if False:"),
     ),
     guard(
         "a web page gets a backup",
-        "server/test_http.py::test_a_web_page_gets_no_backup",
-        ("server.observability.http:_backup", 'if "Origin" in request.headers:', "if False:"),
+        "server/http/test_server.py::test_a_web_page_gets_no_backup",
+        ("server.http.server:_backup", 'if "Origin" in request.headers:', "if False:"),
     ),
     guard(
         "a backup needs no password",
-        "server/test_users.py::test_a_backup_is_for_users_who_may_read_everything",
-        ("server.observability.access:Access.log_in", "if logins is None or not self.asks:", "if True:"),
+        "server/auth/test_users.py::test_a_backup_is_for_users_who_may_read_everything",
+        ("server.http.access:Access.log_in", "if logins is None or not self.asks:", "if True:"),
     ),
     guard(
         "a deleted user gets a backup",
-        "server/test_http.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
-        ("server.security.accounts:Accounts.refuse", "self.users.find(*who)", "self.users.get(who[0])"),
+        "server/http/test_server.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
+        ("server.auth.accounts:Accounts.refuse", "self.users.find(*who)", "self.users.get(who[0])"),
     ),
     guard(
         "a backup that has begun goes on whatever right is taken away",
-        "server/test_http.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
-        ("server.observability.http:_send", "if refuse() is not None:", "if False:"),
+        "server/http/test_server.py::test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it",
+        ("server.http.server:_send", "if refuse() is not None:", "if False:"),
     ),
 )
 
 PEERS = (
     guard(
         "a certificate is good for every node",
-        "server/test_peers_tls.py::test_a_dialler_with_a_wrong_certificate_is_refused_counted_and_said",
+        "server/peers/test_tls.py::test_a_dialler_with_a_wrong_certificate_is_refused_counted_and_said",
         ("server.peers.trust:PeerTrust.objection", "names_node(certificate, node)", "certificate"),
     ),
     guard(
         "a hello goes to any listener at a node's address",
-        "server/test_peers_tls.py::test_a_listener_with_a_wrong_certificate_hears_no_hello_and_it_is_said",
+        "server/peers/test_tls.py::test_a_listener_with_a_wrong_certificate_hears_no_hello_and_it_is_said",
         (
             "server.peers.trust:PeerTrust.check_target",
             "if problem := self.objection(node, certificate):",
@@ -84,9 +84,9 @@ PEERS = (
     ),
     guard(
         "a peer needs no certificate",
-        "server/test_peers_tls.py::test_a_connection_without_a_certificate_gets_nowhere",
+        "server/peers/test_tls.py::test_a_connection_without_a_certificate_gets_nowhere",
         (
-            "server.security.certificates:_make_for_peers",
+            "server.tls.certificates:_make_for_peers",
             "context.verify_mode = ssl.CERT_REQUIRED",
             "context.verify_mode = ssl.CERT_OPTIONAL if context is accepting else ssl.CERT_REQUIRED",
         ),
@@ -94,12 +94,12 @@ PEERS = (
     ),
     guard(
         "a peer that proves nothing is believed",
-        "server/test_trust.py::test_a_node_without_the_secret_is_told_what_it_lacks",
+        "server/peers/test_trust.py::test_a_node_without_the_secret_is_told_what_it_lacks",
         ("server.peers.trust:Reception._hear", "if self._trust.secrets is None:", "if True:"),
     ),
     guard(
         "any proof is believed",
-        "server/test_trust.py::test_a_node_with_another_secret_is_refused_before_its_hello_is_looked_at",
+        "server/peers/test_trust.py::test_a_node_with_another_secret_is_refused_before_its_hello_is_looked_at",
         (
             "server.peers.trust:Reception._examine",
             "if equal(proof.proof, caller_proof(secret, hello, nonce)):",
@@ -108,7 +108,7 @@ PEERS = (
     ),
     guard(
         "a proof can be used again",
-        "server/test_trust.py::test_a_challenge_is_good_for_one_proof",
+        "server/peers/test_trust.py::test_a_challenge_is_good_for_one_proof",
         (
             "server.peers.trust:Reception.take",
             "nonce, self._nonce = self._nonce, None",
@@ -122,7 +122,7 @@ PEERS = (
     ),
     guard(
         "a stranger at a node's address is believed",
-        "server/test_trust.py::test_a_listener_that_proves_nothing_is_not_believed",
+        "server/peers/test_trust.py::test_a_listener_that_proves_nothing_is_not_believed",
         (
             "server.peers.trust:Introduction.take",
             "if self._secret is None or self._is_proved(greeting):",
@@ -131,7 +131,7 @@ PEERS = (
     ),
     guard(
         "a refused peer is not counted",
-        "server/test_peers_tls.py::test_a_dialler_with_a_wrong_certificate_is_refused_counted_and_said",
+        "server/peers/test_tls.py::test_a_dialler_with_a_wrong_certificate_is_refused_counted_and_said",
         ("server.peers.trust:Reception._refuse", "self._trust.refusals[kind] += 1", "pass"),
     ),
 )
@@ -139,27 +139,27 @@ PEERS = (
 TLS = (
     guard(
         "a client needs no certificate",
-        "server/test_tls_listener.py::test_a_client_without_a_certificate_is_closed_before_it_is_heard",
+        "server/tls/test_listener.py::test_a_client_without_a_certificate_is_closed_before_it_is_heard",
         (
-            "server.security.certificates:_make_for_clients",
+            "server.tls.certificates:_make_for_clients",
             "accepting.verify_mode = CLIENT_CERTIFICATES[client_certificates]",
             "pass",
         ),
     ),
     guard(
         "a TLS handshake may take for ever",
-        "server/test_tls_listener.py::test_a_handshake_that_never_ends_is_given_up",
+        "server/tls/test_listener.py::test_a_handshake_that_never_ends_is_given_up",
         (
-            "server.security.tls_listener:TlsListener._let_in",
+            "server.tls.listener:TlsListener._let_in",
             "ssl_handshake_timeout=HANDSHAKE_SECONDS_MAX,",
             "",
         ),
     ),
     guard(
         "any number of TLS handshakes may wait",
-        "server/test_tls_listener.py::test_a_crowd_that_says_nothing_holds_no_more_files_than_there_is_room_for",
+        "server/tls/test_listener.py::test_a_crowd_that_says_nothing_holds_no_more_files_than_there_is_room_for",
         (
-            "server.security.tls_listener:TlsListener._begin",
+            "server.tls.listener:TlsListener._begin",
             "while len(self._arriving) > max(1, self._room()):",
             "while 0:",
         ),
@@ -171,18 +171,18 @@ TLS = (
     ),
     guard(
         "new certificates that are of no use take the place of good ones",
-        "server/test_certificates.py::test_new_files_that_are_of_no_use_leave_the_former_ones_in_use",
+        "server/tls/test_certificates.py::test_new_files_that_are_of_no_use_leave_the_former_ones_in_use",
         (
-            "server.security.reloading:Reloaded._take",
+            "server.tls.reloading:Reloaded._take",
             "except UsageError as error:",
             "except ZeroDivisionError as error:",
         ),
     ),
     guard(
         "a world-readable key is accepted",
-        "server/test_certificates.py::test_a_world_readable_key_is_refused",
+        "server/tls/test_certificates.py::test_a_world_readable_key_is_refused",
         (
-            "server.security.certificates:Files.check_private",
+            "server.tls.certificates:Files.check_private",
             "if warning := check_private(",
             "if warning := str(",
         ),
@@ -202,110 +202,114 @@ TLS = (
 BEFORE_A_LOG_IN = (
     guard(
         "a client that has not logged in is served",
-        "server/test_login_connection.py::test_what_is_answered_before_a_log_in",
+        "server/clients/test_preauth_connection.py::test_what_is_answered_before_a_log_in",
         (
-            "server.clients.listener:Listener.protocol",
+            "server.clients.net.listener:Listener.protocol",
             "if logins is None or logins.accounts.open:",
             "if True:",
         ),
     ),
     guard(
         "a stranger may send large commands",
-        "server/test_login_connection.py::test_what_is_answered_before_a_log_in",
+        "server/clients/test_preauth_connection.py::test_what_is_answered_before_a_log_in",
         (
-            "server.clients.login_connection:LoginConnection.__init__",
+            "server.clients.net.preauth_connection:LoginConnection.__init__",
             "CommandParser(ARGUMENTS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX)",
             "CommandParser()",
         ),
         (
-            "server.clients.login_connection:LoginConnection._take_commands",
+            "server.clients.net.preauth_connection:LoginConnection._take_commands",
             "elif len(command) > ARGUMENTS_MAX or sum(map(len, command)) > COMMAND_BYTES_MAX:",
             "elif False:",
         ),
     ),
     guard(
         "a stranger may send without an end",
-        "server/test_login_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
+        "server/clients/test_preauth_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
         (
-            "server.clients.login_connection:LoginConnection.data_received",
+            "server.clients.net.preauth_connection:LoginConnection.data_received",
             "if self._received > INPUT_BYTES_MAX:",
             "if False:",
         ),
     ),
     guard(
         "a stranger is answered without an end",
-        "server/test_login_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
+        "server/clients/test_preauth_connection.py::test_a_client_that_sends_too_much_before_a_log_in_is_closed",
         (
-            "server.clients.login_connection:LoginConnection._write",
+            "server.clients.net.preauth_connection:LoginConnection._write",
             "if self._sent > OUTPUT_BYTES_MAX:",
             "if False:",
         ),
     ),
     guard(
         "a stranger may stay",
-        "server/test_login_connection.py::test_a_client_that_does_not_log_in_is_closed_after_a_while",
+        "server/clients/test_preauth_connection.py::test_a_client_that_does_not_log_in_is_closed_after_a_while",
         (
-            "server.clients.login_connection:LoginConnection.connection_made",
+            "server.clients.net.preauth_connection:LoginConnection.connection_made",
             "call_later(LOGIN_SECONDS_MAX, self.drop)",
             "call_later(3600.0, self.drop)",
         ),
     ),
     guard(
         "strangers take all places",
-        "server/test_login_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
+        "server/clients/test_preauth_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
         (
-            "server.clients.strangers:Strangers.add",
+            "server.clients.net.preauth_limit:Strangers.add",
             "len(self._connections) >= self._max or not has_room",
             "not has_room",
         ),
     ),
     guard(
         "silent connections keep other clients out",
-        "server/test_login_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
-        ("server.clients.strangers:Strangers.add", "idle.drop()", "return False"),
+        "server/clients/test_preauth_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
+        ("server.clients.net.preauth_limit:Strangers.add", "idle.drop()", "return False"),
     ),
     guard(
         "what follows a password piles up while that is checked",
-        "server/test_login_connection.py::test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read",
-        ("server.clients.login_connection:LoginConnection._check", "transport.pause_reading()", "pass"),
+        "server/clients/test_preauth_connection.py::test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read",
+        ("server.clients.net.preauth_connection:LoginConnection._check", "transport.pause_reading()", "pass"),
     ),
     guard(
         "users take the places of the operator",
-        "server/test_users.py::test_users_can_not_take_the_places_of_default",
-        ("server.clients.registry:ClientRegistry.admits", "len(self._of_users) < self._users_max", "True"),
+        "server/auth/test_users.py::test_users_can_not_take_the_places_of_default",
+        (
+            "server.clients.net.registry:ClientRegistry.admits",
+            "len(self._of_users) < self._users_max",
+            "True",
+        ),
     ),
     guard(
         "a connection may guess for ever",
-        "server/test_login_connection.py::test_after_some_wrong_passwords_the_connection_is_closed",
+        "server/clients/test_preauth_connection.py::test_after_some_wrong_passwords_the_connection_is_closed",
         (
-            "server.clients.login_connection:LoginConnection._checked",
+            "server.clients.net.preauth_connection:LoginConnection._checked",
             "if self._state.failed_logins >= FAILURES_PER_CONNECTION_MAX:",
             "if False:",
         ),
     ),
     guard(
         "a user who has logged in may guess for ever",
-        "server/test_login_connection.py::test_a_client_that_has_logged_in_has_few_guesses_as_well",
+        "server/clients/test_preauth_connection.py::test_a_client_that_has_logged_in_has_few_guesses_as_well",
         (
-            "server.clients.authentication:_checked",
+            "server.clients.net.authentication:_checked",
             "if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:",
             "if False:",
         ),
     ),
     guard(
         "RESET does not log out",
-        "server/test_login_connection.py::test_reset_logs_out",
+        "server/clients/test_preauth_connection.py::test_reset_logs_out",
         (
-            "server.clients.connection:ClientConnection._log_out",
+            "server.clients.net.connection:ClientConnection._log_out",
             "self.state.user = DEFAULT if logins.accounts.open else NO_USER",
             "pass",
         ),
     ),
     guard(
         "a connection that has logged out keeps the limits of a logged-in client",
-        "server/test_login_connection.py::test_after_a_reset_the_limits_are_those_of_a_stranger",
+        "server/clients/test_preauth_connection.py::test_after_a_reset_the_limits_are_those_of_a_stranger",
         (
-            "server.clients.connection:ClientConnection._become_stranger",
+            "server.clients.net.connection:ClientConnection._become_stranger",
             "transport, eof = self.transport, self._eof",
             "return",
         ),
@@ -315,69 +319,69 @@ BEFORE_A_LOG_IN = (
 PASSWORDS = (
     guard(
         "any password is right",
-        "server/test_logins.py::test_only_the_right_pair_is_let_in",
+        "server/auth/test_logins.py::test_only_the_right_pair_is_let_in",
         (
-            "server.security.logins:Logins._checked",
+            "server.auth.logins:Logins._checked",
             "elif kept is not None and kept in",
             "elif True or kept in",
         ),
     ),
     guard(
         "a wrong password is answered at once",
-        "server/test_logins.py::test_a_wrong_password_is_answered_late",
+        "server/auth/test_logins.py::test_a_wrong_password_is_answered_late",
         (
-            "server.security.logins:Logins._failed",
+            "server.auth.logins:Logins._failed",
             "self._loop.call_later(FAILURE_SECONDS, attempt.answer, WRONG_PASSWORD)",
             "attempt.answer(WRONG_PASSWORD)",
         ),
     ),
     guard(
         "one address takes all the time there is for passwords",
-        "server/test_logins.py::test_one_address_takes_few_of_the_places",
+        "server/auth/test_logins.py::test_one_address_takes_few_of_the_places",
         (
-            "server.security.logins:Logins._refuse",
+            "server.auth.logins:Logins._refuse",
             " or self._parties.get(party, 0) >= WAITING_PER_ADDRESS_MAX",
             "",
         ),
     ),
     guard(
         "an address may guess as fast as it likes",
-        "server/test_logins.py::test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in",
+        "server/auth/test_logins.py::test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in",
         (
-            "server.security.logins:Logins._refuse",
+            "server.auth.logins:Logins._refuse",
             "if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:",
             "if False:",
         ),
     ),
     guard(
         "any number of passwords may wait",
-        "server/test_logins.py::test_few_passwords_wait_and_more_are_told_to_come_again",
-        ("server.security.logins:Logins._refuse", "waiting >= WAITING_MAX or ", ""),
+        "server/auth/test_logins.py::test_few_passwords_wait_and_more_are_told_to_come_again",
+        ("server.auth.logins:Logins._refuse", "waiting >= WAITING_MAX or ", ""),
     ),
     guard(
         "a password that was taken away is known for ever",
-        "server/test_logins.py::test_a_password_that_was_changed_is_not_known_any_more",
-        ("server.security.logins:Logins._is_known", "self._known.get(key) in hashes", "key in self._known"),
+        "server/auth/test_logins.py::test_a_password_that_was_changed_is_not_known_any_more",
+        ("server.auth.logins:Logins._is_known", "self._known.get(key) in hashes", "key in self._known"),
     ),
     guard(
         "a password that is taken away while it is checked lets a client in",
-        "server/test_logins.py::test_a_password_that_is_changed_while_it_is_checked_lets_no_client_in",
-        ("server.security.logins:Logins._checked", " and kept in self.accounts.hashes(check.user)", ""),
+        "server/auth/test_logins.py::test_a_password_that_is_changed_while_it_is_checked_lets_no_client_in",
+        ("server.auth.logins:Logins._checked", " and kept in self.accounts.hashes(check.user)", ""),
     ),
     guard(
         "a right pair is told by how long the answer takes",
-        "server/test_passwords.py::test_a_user_that_is_not_there_takes_the_same_work",
+        "server/auth/test_passwords.py::test_a_user_that_is_not_there_takes_the_same_work",
         (
-            "server.security.passwords:matching",
+            "server.auth.passwords:matching",
             "for kept in hashes or (_DUMMY_HASH,):",
             "for kept in hashes:",
         ),
     ),
     guard(
         "the event_log tells names",
-        "server/test_logins.py::test_the_operator_is_told_of_wrong_passwords_and_never_of_names_or_passwords",
+        "server/auth/test_logins.py::test_the_operator_is_told_of_wrong_passwords_and_never_of_names_or_passwords",
         (
-            "server.security.logins:Logins.log_in",
+            "server.auth.logins:Logins.log_in",
             "Attempt(_party(address), done)",
             "Attempt(user.decode(), done)",
         ),

@@ -27,7 +27,7 @@ PRESSURE = (
     scripted(
         "messages queue for a peer that does not read",
         "B1",
-        "server/test_peer_queue.py",
+        "server/peers/test_queue.py",
         ("server.peers.connections:Peers.send", " or link.get_write_buffer_size() > OUTBOX_BYTES_MAX", ""),
     ),
     scripted(
@@ -49,7 +49,7 @@ PRESSURE = (
     scripted(
         "a tick comes before the messages that waited in a pause",
         "B3",
-        "server/test_driver_order.py",
+        "server/runtime/test_driver_order.py",
         (
             "server.runtime.driver:Driver._on_timer",
             "self._loop.call_soon(self._loop.call_soon, self._make_tick_due)",

@@ -26,14 +26,14 @@ REPLICA = (
         "a payload that ran runs again",
         "P2",
         20,
-        ("kv.machine:StateMachine._admit", "if not (follows or begins):", "if False:"),
+        ("kv.apply.machine:StateMachine._admit", "if not (follows or begins):", "if False:"),
     ),
     mutant(
         "payloads run with gaps before them",
         "P2",
         400,
         (
-            "kv.machine:StateMachine._admit",
+            "kv.apply.machine:StateMachine._admit",
             "batch.sequence == origin.last + 1",
             "batch.sequence > origin.last",
         ),
@@ -43,7 +43,7 @@ REPLICA = (
         "P2",
         400,
         (
-            "kv.machine:StateMachine._admit",
+            "kv.apply.machine:StateMachine._admit",
             "begins = batch.boot > origin.boot and",
             "begins = batch.boot != origin.boot and",
         ),
@@ -60,18 +60,18 @@ REPLICA = (
         "the boot counter is not raised",
         "P2",
         40,
-        ("storage.datadir:DataDirectory.open", "boot=meta.boot + 1", "boot=max(meta.boot, 1)"),
+        ("storage.directory.datadir:DataDirectory.open", "boot=meta.boot + 1", "boot=max(meta.boot, 1)"),
     ),
     mutant(
         "the raised boot counter is not synced",
         "P2",
         400,
         (
-            "storage.datadir:DataDirectory.update_meta",
+            "storage.directory.datadir:DataDirectory.update_meta",
             "file.sync()",
             "pass",
         ),
-        ("storage.datadir:DataDirectory.update_meta", "files.sync_directory(self.path)", "pass"),
+        ("storage.directory.datadir:DataDirectory.update_meta", "files.sync_directory(self.path)", "pass"),
     ),
     mutant(
         "a waiter is answered by whatever runs next",
@@ -152,13 +152,13 @@ REPLICA = (
     scripted(
         "a stranger's payload runs",
         "P5",
-        "kv/test_machine.py::TestMembers",
-        ("kv.machine:StateMachine._admit", "if batch.node not in self.members:", "if False:"),
+        "kv/apply/test_machine.py::TestMembers",
+        ("kv.apply.machine:StateMachine._admit", "if batch.node not in self.members:", "if False:"),
     ),
     scripted(
         "a removed node's origin stays",
         "P5",
-        "kv/test_machine.py::TestMembers",
-        ("kv.machine:StateMachine.apply_membership", "self.origins.pop(node, None)", "pass"),
+        "kv/apply/test_machine.py::TestMembers",
+        ("kv.apply.machine:StateMachine.apply_membership", "self.origins.pop(node, None)", "pass"),
     ),
 )

@@ -14,7 +14,7 @@ SNAPSHOTS = (
         "C1, scenario 57",
         60,
         (
-            "kv.checkpoint:Checkpoint.build",
+            "kv.store.checkpoint:Checkpoint.build",
             "encode_bookkeeping(self.bookkeeping)",
             'encode_bookkeeping(__import__("msgspec").structs.replace('
             "self.bookkeeping, index=self.index + 1))",
@@ -26,7 +26,7 @@ SNAPSHOTS = (
         "C1, scenario 57",
         60,
         (
-            "kv.checkpoint:Checkpoint.build",
+            "kv.store.checkpoint:Checkpoint.build",
             "encode_bookkeeping(self.bookkeeping)",
             'encode_bookkeeping(__import__("msgspec").structs.replace('
             "self.bookkeeping, index=max(0, self.index - 1)))",
@@ -37,7 +37,7 @@ SNAPSHOTS = (
         "removed keys stay on disk",
         "C1",
         60,
-        ("kv.checkpoint:Checkpoint.build", "batch.remove(key)", "pass"),
+        ("kv.store.checkpoint:Checkpoint.build", "batch.remove(key)", "pass"),
         focus=CHECKPOINTS,
     ),
     mutant(
@@ -45,7 +45,7 @@ SNAPSHOTS = (
         "C1, P2",
         60,
         (
-            "kv.machine:StateMachine._bookkeeping",
+            "kv.apply.machine:StateMachine._bookkeeping",
             "tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items()))",
             "()",
         ),
@@ -55,7 +55,7 @@ SNAPSHOTS = (
         "log time is left out of the state",
         "C2, S6",
         60,
-        ("kv.machine:StateMachine._bookkeeping", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
+        ("kv.apply.machine:StateMachine._bookkeeping", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
         focus=CHECKPOINTS,
     ),
     mutant(
@@ -91,13 +91,13 @@ SNAPSHOTS = (
     scripted(
         "the oldest file of the log is removed last",
         "W2",
-        "storage/test_wal_compaction.py::test_files_go_oldest_first_each_durably",
+        "storage/wal/test_compaction.py::test_files_go_oldest_first_each_durably",
         (
-            "storage.wal:Wal.collect",
+            "storage.wal.log:Wal.collect",
             "remove_gently(self._files, self._obsolete[0])",
             "remove_gently(self._files, self._obsolete[-1])",
         ),
-        ("storage.wal:Wal.collect", "self._obsolete.pop(0)", "self._obsolete.pop()"),
+        ("storage.wal.log:Wal.collect", "self._obsolete.pop(0)", "self._obsolete.pop()"),
     ),
     scripted(
         "the configuration inside a state is forgotten when the log is kept",
@@ -166,15 +166,15 @@ SNAPSHOTS = (
     scripted(
         "a record that was read before it was forgotten is believed",
         "R5",
-        "kv/test_delta.py",
-        ("kv.delta:DeltaStore.prefetched", "forgotten != self.forgotten", "False"),
+        "kv/store/test_cached_store.py",
+        ("kv.store.cached_store:DeltaStore.prefetched", "forgotten != self.forgotten", "False"),
     ),
     scripted(
         "a record that was read ahead is believed whose key left memory for those before it",
         "R5",
-        "kv/test_delta.py",
+        "kv/store/test_cached_store.py",
         (
-            "kv.delta:DeltaStore.prefetched",
+            "kv.store.cached_store:DeltaStore.prefetched",
             "for key, record in missing:",
             "for key, record in (found for found in zip(keys, records) if found[0] not in resident):",
         ),
@@ -182,26 +182,30 @@ SNAPSHOTS = (
     scripted(
         "a key is taken for present that was removed while a group with its absence was being forgotten",
         "R5",
-        "kv/test_delta.py",
-        ("kv.delta:DeltaStore._forget", "lately = True", "pass"),
+        "kv/store/test_cached_store.py",
+        ("kv.store.cached_store:DeltaStore._forget", "lately = True", "pass"),
     ),
     scripted(
         "a checkpoint that is being written changes with its keys",
         "C1",
-        "kv/test_delta.py",
-        ("kv.delta:DeltaStore.write", "former.epoch == self._epoch", "former is not _MISSING"),
+        "kv/store/test_cached_store.py",
+        ("kv.store.cached_store:DeltaStore.write", "former.epoch == self._epoch", "former is not _MISSING"),
     ),
     scripted(
         "a key that was removed is still known to be on disk",
         "C2",
-        "kv/test_delta.py",
-        ("kv.presence:Presence.discard", "place >= 0", "False"),
+        "kv/store/test_cached_store.py",
+        ("kv.store.existence_filter:Presence.discard", "place >= 0", "False"),
     ),
     scripted(
         "keys are known to be on disk that were cleared away",
         "C2",
-        "kv/test_delta.py",
-        ("kv.presence:Presence.clear", "self._table =", "self._table = getattr(self, '_table', None) or"),
+        "kv/store/test_cached_store.py",
+        (
+            "kv.store.existence_filter:Presence.clear",
+            "self._table =",
+            "self._table = getattr(self, '_table', None) or",
+        ),
     ),
     scripted(
         "a read does not wait for the reads before it",

@@ -94,7 +94,7 @@ TRANSFER = (
     scripted(
         "of two answers that come at once the second is forgotten",
         "C5",
-        "server/test_snapshots.py::test_two_answers_that_come_at_once_are_both_taken",
+        "server/peers/test_snapshots.py::test_two_answers_that_come_at_once_are_both_taken",
         (
             "server.peers.snapshots:Line.receive",
             "return self._frames.popleft()",

@@ -10,12 +10,12 @@ from collections.abc import Callable
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.sim.clients import DEFINITE
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
+from balsadb.sim.workloads.clients import DEFINITE
 from sim.lab.network import DELAY_US_MAX, LOSS
 
 if TYPE_CHECKING:

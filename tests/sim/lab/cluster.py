@@ -14,7 +14,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable
 
-from balsadb.kv.batch import FORMAT_VERSION, decode_batch
+from balsadb.kv.protocol.batch import FORMAT_VERSION, decode_batch
 from balsadb.raft.node import Role
 from balsadb.raft.types import Index, NodeId, Term
 from balsadb.sim.faults import FaultPlan

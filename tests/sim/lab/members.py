@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind

@@ -13,8 +13,8 @@ from balsadb.raft.messages import (
     RoundAck,
     VoteResponse,
 )
+from balsadb.sim.env.network import Network
 from balsadb.sim.faults import FaultPlan
-from balsadb.sim.network import Network
 from balsadb.wire.frame import encode_messages
 
 LOSS = 0.1

@@ -16,13 +16,13 @@ from random import random
 from time import perf_counter_ns
 from typing import cast
 
-from balsadb.address import format_address, format_addresses
 from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
 from balsadb.client.call import Address
 from balsadb.client.servers import describe_failure
 from balsadb.client.tls import client_context
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, ProtocolError
+from balsadb.util.address import format_address, format_addresses
 
 CONNECT_SECONDS = 5.0
 CONNECT_TOGETHER = 64

@@ -17,7 +17,6 @@ from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from balsadb.address import format_address, format_addresses
 from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
 from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
 from balsadb.cli.contact import Contact
@@ -38,6 +37,7 @@ from balsadb.errors import (
     OutcomeUnknown,
     UsageError,
 )
+from balsadb.util.address import format_address, format_addresses
 
 if TYPE_CHECKING:
     from rich.table import Table

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from balsadb.address import format_address, parse_address
 from balsadb.cli.contact import Contact
 from balsadb.cli.output import print_json, say, say_columns
 from balsadb.cli.survey import answers_of, explain, text_of
@@ -20,6 +19,7 @@ from balsadb.client.ask import pairs
 from balsadb.client.call import Address
 from balsadb.client.encoding import Word
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
+from balsadb.util.address import format_address, parse_address
 
 ASK_SECONDS = 5.0
 """How long a server may take for one answer; it finds one within its own request timeout."""

@@ -16,14 +16,14 @@ from balsadb.cli.migration.server import SCANNED
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
 from balsadb.errors import CommandError
-from balsadb.kv.limits import KEY_BYTES_MAX
-from balsadb.kv.pages import LIST
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.rdb.loading import load
 from balsadb.kv.rdb.modules import KEY_METADATA
 from balsadb.kv.rdb.payload import unseal
 from balsadb.kv.rdb.reader import BadPayloadError
-from balsadb.kv.refusals import Refused
+from balsadb.kv.store.pages import LIST
 
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
 """What takes more memory in the source is copied in slices."""

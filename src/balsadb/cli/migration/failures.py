@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Final
 
 from balsadb.cli.output import say
-from balsadb.printable import printable
+from balsadb.util.printable import printable
 
 KEYS_MAX: Final = 10_000
 """Keys that are remembered. Further failures are only counted."""

@@ -24,8 +24,8 @@ from balsadb.cli.migration.target import Target, is_refusal
 from balsadb.cli.output import say
 from balsadb.client.ask import parse_info
 from balsadb.errors import CommandError
+from balsadb.kv.protocol.errors import Refused
 from balsadb.kv.rdb.payload import unseal
-from balsadb.kv.refusals import Refused
 
 if TYPE_CHECKING:
     from rich.progress import Progress

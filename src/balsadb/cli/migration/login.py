@@ -11,7 +11,7 @@ from balsadb.client.credentials import Credentials, make_credentials
 from balsadb.client.servers import find_target
 from balsadb.client.tls import Tls, from_environment
 from balsadb.errors import UsageError
-from balsadb.password_file import read_password, read_password_file
+from balsadb.util.password_file import read_password, read_password_file
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -65,7 +65,7 @@ class Login:
 
 def _context(flags: Flags) -> SSLContext:
     """What the flags leave open is as for BalsaDB, whose CA is trusted beside those of this machine."""
-    from balsadb import tls  # ssl takes a while to import
+    from balsadb.util import tls  # ssl takes a while to import
 
     ours = from_environment() or Tls()
     context = tls.calling_context()

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from balsadb.cli.output import say
 from balsadb.errors import UsageError
-from balsadb.kv.databases import DATABASES
+from balsadb.kv.store.databases import DATABASES
 
 
 class Selection(NamedTuple):

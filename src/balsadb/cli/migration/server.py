@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from balsadb.address import format_address
 from balsadb.cli.migration.batches import Command
 from balsadb.cli.migration.login import PASSWORD_VARIABLE, Login
 from balsadb.cli.migration.slices import TOO_LONG
@@ -21,6 +20,7 @@ from balsadb.errors import (
     OutcomeUnknown,
     ProtocolError,
 )
+from balsadb.util.address import format_address
 
 RETRY_SECONDS: Final = 0.5
 SCANNED: Final = 512

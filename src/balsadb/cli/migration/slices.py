@@ -10,11 +10,11 @@ from balsadb.cli.migration import stream_groups
 from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.cli.migration.stream_groups import Ask
 from balsadb.errors import CommandError
-from balsadb.kv.limits import VALUE_BYTES_MAX
-from balsadb.kv.pages import LIST, SET
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG
+from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
-from balsadb.kv.refusals import REPLY_TOO_LONG
-from balsadb.kv.streams import show_id
+from balsadb.kv.store.pages import LIST, SET
+from balsadb.kv.types.streams import show_id
 
 SLICE: Final = 1_000
 """Items of a slice, at most."""

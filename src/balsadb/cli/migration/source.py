@@ -15,7 +15,7 @@ from balsadb.cli.migration.stream_groups import Ask
 from balsadb.client.call import Address
 from balsadb.client.tls import from_environment
 from balsadb.errors import CommandError
-from balsadb.kv.slots import SLOTS, key_slot
+from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 
 _TLS_SECONDS: Final = 2.0
 """How long to find out whether a port speaks TLS."""
@@ -112,7 +112,7 @@ def _reach(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]
             if "certificate" in str(error):
                 raise SourceError(f"{error}; look at --source-tls-ca and --source-tls-cert") from None
             raise
-        from balsadb.tls import is_spoken_at  # ssl takes a while to import
+        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
 
         if not is_spoken_at(*login.address, min(seconds, _TLS_SECONDS)):
             raise

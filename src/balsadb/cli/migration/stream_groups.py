@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 from balsadb.cli.migration.batches import Command
 from balsadb.client.ask import pairs
 from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
-from balsadb.kv.streams import make_id, next_id, show_id
+from balsadb.kv.types.streams import make_id, next_id, show_id
 
 Ask: TypeAlias = Callable[..., Any]
 """Runs the command that its arguments make, and returns the reply. Raises CommandError."""

@@ -12,10 +12,10 @@ from balsadb.cli.migration import slices
 from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.client.blocking import BlockingClerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
-from balsadb.kv.limits import KEY_BYTES_MAX
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
-from balsadb.kv.refusals import Refused
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
 """Bytes of a pipeline or a transaction, unless it has a single command. A longer payload goes in slices."""

@@ -19,12 +19,12 @@ from balsadb.cli.output import print_json, say, say_columns
 from balsadb.cli.survey import answers_of
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.raft.types import Configuration, NodeId
-from balsadb.storage.files import OsFiles
-from balsadb.storage.inspect import Report, inspect
-from balsadb.storage.sole_voter import make_sole_voter
-from balsadb.storage.state import Current
-from balsadb.storage.survivors import NEVER_ADMITTED, Judgement, Survivor, judge, survivor
-from balsadb.storage.view import StoredEntryFailed, committed_machine
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.repair.inspect import Report, inspect
+from balsadb.storage.repair.sole_voter import make_sole_voter
+from balsadb.storage.repair.survivors import NEVER_ADMITTED, Judgement, Survivor, judge, survivor
+from balsadb.storage.repair.view import StoredEntryFailed, committed_machine
+from balsadb.storage.state.rocksdb import Current
 
 ID_BYTES = 16
 """Of a cluster's id, as of the one that a first leader draws."""

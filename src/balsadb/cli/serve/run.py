@@ -26,9 +26,9 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
     given = {name: value for name, value in settings.items() if value not in (None, [])}
     config = make_config(complete({**from_file, **given}))
 
-    from balsadb.server.observability.event_log import event_log
+    from balsadb.server.process import run
     from balsadb.server.runtime.failure import EXIT_FAULT
-    from balsadb.server.runtime.process import run
+    from balsadb.server.telemetry.event_log import event_log
 
     # Only this user may read the database, also the files that RocksDB makes.
     os.umask(0o077)

@@ -10,8 +10,8 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.reply import NullArray, Refusal, Reply, Status
-from balsadb.printable import printable
+from balsadb.kv.protocol.reply import NullArray, Refusal, Reply, Status
+from balsadb.util.printable import printable
 
 PAIRED: Final = frozenset((b"HGETALL", b"ZPOPMAX", b"ZPOPMIN"))
 """Commands that answer names and values by turns."""

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from balsadb.address import format_address
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
 from balsadb.client import operations
@@ -31,8 +30,9 @@ from balsadb.errors import (
     OutcomeUnknown,
     UsageError,
 )
-from balsadb.kv.reply import OK, QUEUED, Reply, Status
-from balsadb.kv.table import lookup, unknown_command, wrong_arity
+from balsadb.kv.commands.table import lookup, unknown_command, wrong_arity
+from balsadb.kv.protocol.reply import OK, QUEUED, Reply, Status
+from balsadb.util.address import format_address
 
 LISTENING: Final = frozenset((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"MONITOR"))
 """Commands after which a server sends by itself."""

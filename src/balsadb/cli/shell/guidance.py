@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from balsadb.cli.shell.answers import quoted
-from balsadb.kv.command import Command
-from balsadb.kv.key_specs import key_places
-from balsadb.kv.table import COMMANDS, lookup
+from balsadb.kv.commands.spec import Command
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.key_specs import key_places
 from balsadb.resp.inline import split_arguments
 
 OWN: Final = {

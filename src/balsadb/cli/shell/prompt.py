@@ -13,7 +13,6 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
-from balsadb.address import format_addresses
 from balsadb.cli.contact import Contact
 from balsadb.cli.output import say
 from balsadb.cli.shell.answers import plain, quoted, shown
@@ -21,8 +20,9 @@ from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
 from balsadb.client.servers import find_target
 from balsadb.errors import BalsaError, NotApplied
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.resp.inline import split_arguments
+from balsadb.util.address import format_addresses
 from balsadb.version import __version__
 
 if TYPE_CHECKING:

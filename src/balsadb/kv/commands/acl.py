@@ -1,4 +1,4 @@
-"""ACL: users and their rights. `kv.users` says what holds.
+"""ACL: users and their rights. `kv.apply.acl` says what holds.
 
 The front answers the subcommands that need no state, and puts internal commands for the others. Clients can't
 send those: they are in no table. `ACL.SETUSER` holds hashes where the client wrote passwords.
@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.account import User
-from balsadb.kv.command import Handler
 from balsadb.kv.commands.local import local, sub
-from balsadb.kv.glob import write_pattern
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.reply import OK, Distinct, Mapping, Refusal, Reply
+from balsadb.kv.commands.spec import Handler
+from balsadb.kv.protocol.glob import write_pattern
+from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.user import User
 
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.limits import ITEMS_MAX, LOOKUPS_MAX, REPLY_BYTES_MAX
-from balsadb.kv.refusals import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, Refused, wrong_arity
-from balsadb.kv.reply import Refusal
-from balsadb.kv.scores import parse_score
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, Refused, wrong_arity
+from balsadb.kv.protocol.limits import LOOKUPS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.scores import parse_score
 
 _TIMEOUT_MAX: Final = 2**53
 _BAD_TIMEOUT: Final = Refusal(b"ERR timeout is not a float or out of range")
@@ -58,16 +58,6 @@ def check_pairs(argv: list[bytes], before: int) -> None:
     """Refuse words behind the first ones that are no pairs."""
     if (len(argv) - before) % 2:
         raise Refused(wrong_arity(argv[0]))
-
-
-def check_items(count: int, command: bytes, instead: bytes) -> None:
-    """Refuse to look at more items than one command may, and name what to use instead."""
-    if count > ITEMS_MAX:
-        raise Refused(
-            Refusal(
-                b"ERR %b would have to look at more than %d elements; use %b" % (command, ITEMS_MAX, instead)
-            )
-        )
 
 
 def check_lookups(count: int, command: bytes) -> None:

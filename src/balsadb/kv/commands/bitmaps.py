@@ -7,10 +7,10 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import LOOKED_BYTES, VALUE_BYTES_MAX
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
+from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
 
 _bitmap = Family("bitmap")
 

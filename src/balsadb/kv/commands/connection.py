@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.local import local, sub
-from balsadb.kv.features import UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 
 _EARLY: Final = b"noscript loading stale fast no_auth allow_busy"
 _MUTE: Final = b"noscript loading stale"

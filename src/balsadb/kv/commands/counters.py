@@ -5,13 +5,13 @@ from __future__ import annotations
 from fractions import Fraction
 from typing import Final
 
-from balsadb.kv.command import Command, Handler, Kind
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
-from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import CHANGE_BYTES_MAX
-from balsadb.kv.refusals import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.commands.spec import Command, Handler, Kind
+from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
+from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024

@@ -6,12 +6,12 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.copying import copy_key
-from balsadb.kv.databases import DATABASES
-from balsadb.kv.features import PLAIN
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import OK, Refusal, Reply
+from balsadb.kv.commands.value_copies import copy_key
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.databases import DATABASES
 
 _generic = Family("generic")
 _server = Family("server")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.command import Command, Handler, Kind, Subcommand
-from balsadb.kv.features import TYPES
-from balsadb.kv.key_specs import KeySpec, parse_specs
+from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {b"sorted-set": b"sortedset", b"generic": b"keyspace", b"server": b"keyspace"}
 """How the ACL calls a group, where it has another name for it."""

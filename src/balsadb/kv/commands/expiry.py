@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.command import Command, Handler, Kind
-from balsadb.kv.commands.numbers import fits, integer
-from balsadb.kv.commands.options import SECOND_MS, parse_options, positive_deadline
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.records import deadline_of
-from balsadb.kv.refusals import NOT_AN_INTEGER, Refused, invalid_expire_time
-from balsadb.kv.reply import OK, Refusal, Reply
+from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
+from balsadb.kv.commands.spec import Command, Handler, Kind
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, Refused, invalid_expire_time
+from balsadb.kv.protocol.numbers import fits, integer
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.records import deadline_of
 
 _NO_KEY: Final = -2
 _NO_DEADLINE: Final = -1

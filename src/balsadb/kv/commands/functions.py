@@ -5,21 +5,21 @@ from __future__ import annotations
 import gc
 from typing import Final
 
-from balsadb.kv.command import Kind
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.scripting import NOT_BUSY, outside_of_scripts
+from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.features import ROBUST
-from balsadb.kv.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.libraries import LIBRARIES_FULL, Libraries
-from balsadb.kv.limits import LIBRARIES_BYTES_MAX
-from balsadb.kv.lua import Kept, Library, LuaSyntaxError
+from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply, Status
 from balsadb.kv.rdb.payload import seal, unseal, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
-from balsadb.kv.refusals import PATTERN_TOO_LONG, shown
-from balsadb.kv.reply import OK, Distinct, Mapping, Refusal, Reply, Status
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.libraries import LIBRARIES_FULL, Libraries
+from balsadb.lua import Kept, Library, LuaSyntaxError
 
 _functions = Family("scripting", "scripting")
 

@@ -1,14 +1,17 @@
-"""Places on the earth: sorted sets whose scores say where members are (`kv.geohash`)."""
+"""Places on the earth: sorted sets whose scores say where members are (`kv.types.geohash`)."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, take_integer, take_score
+from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.sorted_sets import find, store, zadd
-from balsadb.kv.geohash import (
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items, shown
+from balsadb.kv.protocol.reply import NullArray, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.types.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
     Area,
@@ -18,11 +21,8 @@ from balsadb.kv.geohash import (
     score_of,
     whole_score,
 )
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.ranking import Ranking
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused, shown
-from balsadb.kv.reply import NullArray, Refusal, Reply
-from balsadb.kv.sphere import distance
+from balsadb.kv.types.sorted_sets import Ranking
+from balsadb.kv.types.sphere import distance
 
 _geo = Family("geo")
 

@@ -5,20 +5,20 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, check_pairs, check_reply, take_integer
+from balsadb.kv.commands.arguments import check_pairs, check_reply, take_integer
+from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
-from balsadb.kv.commands.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.commands.options import SECOND_MS
-from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
-from balsadb.kv.features import ROBUST
-from balsadb.kv.hashes import Hash
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import HASH, Collection
-from balsadb.kv.refusals import NOT_A_FLOAT, OVERFLOW, Refused, invalid_expire_time
-from balsadb.kv.reply import OK, Mapping, Pairs, Refusal, Reply
+from balsadb.kv.commands.sampling import draw, take_drawing
+from balsadb.kv.commands.set_options import SECOND_MS
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, Refused, check_items, invalid_expire_time
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.kv.protocol.reply import OK, Mapping, Pairs, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import HASH, Collection
+from balsadb.kv.types.hashes import Hash
 
 _hash = Family("hash")
 _NOT_AN_INTEGER: Final = Refusal(b"ERR hash value is not an integer")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Command, Handler, Kind
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import TYPE_NAMES, Collection, Value
-from balsadb.kv.refusals import NO_SUCH_KEY
-from balsadb.kv.reply import OK, Refusal, Reply, Status
+from balsadb.kv.commands.spec import Command, Handler, Kind
+from balsadb.kv.protocol.errors import NO_SUCH_KEY
+from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
 
 NO_TYPE: Final = Status(b"none")
 TYPES: Final = [Status(name.encode()) for name in TYPE_NAMES]

@@ -5,21 +5,14 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.arguments import (
-    check_items,
-    slice_bounds,
-    take_count,
-    take_integer,
-    take_negatable,
-    take_timeout,
-)
+from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX, ITEMS_PASSED_MAX
-from balsadb.kv.pages import LIST
-from balsadb.kv.refusals import NO_SUCH_KEY, SYNTAX_ERROR, Refused
-from balsadb.kv.reply import OK, NullArray, Refusal, Reply
-from balsadb.kv.tree import Tree, looks_at
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, Refused, check_items
+from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
+from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import LIST
+from balsadb.kv.types.btree import Tree, looks_at
 
 _list = Family("list")
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from balsadb.kv.command import Command, Kind, Subcommand
-from balsadb.kv.features import PLAIN
-from balsadb.kv.key_specs import parse_specs
+from balsadb.kv.commands.spec import Command, Kind, Subcommand
+from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.key_specs import parse_specs
 
 
 def local(

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Kind
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
-from balsadb.kv.features import ROBUST, UNSHARED
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import NAME_BYTES_MAX
-from balsadb.kv.pages import Collection
-from balsadb.kv.refusals import SYNTAX_ERROR, unknown_subcommand, wrong_arity
-from balsadb.kv.reply import Reply, Status
-from balsadb.kv.sizes import LEAVES_MAX, LEAVES_MIN, size_of
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.features import ROBUST, UNSHARED
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.reply import Reply, Status
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
 
 _server = Family("server")
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import Collection
-from balsadb.kv.refusals import WRONG_TYPE, Refused
-from balsadb.kv.tree import Tree
+from balsadb.kv.protocol.errors import WRONG_TYPE, Refused
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.types.btree import Tree
 
 HELD_BYTES_MAX: Final = 256 * 1024
 """Of the roots that a command keeps. It looks the others up each time; no reply depends on it."""

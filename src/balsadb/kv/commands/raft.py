@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Command, Kind
 from balsadb.kv.commands.local import local, sub
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.features import TYPES
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import DIGESTS_KEPT
-from balsadb.kv.refusals import NOT_AN_INTEGER
-from balsadb.kv.reply import OK, Refusal, Reply
+from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import DIGESTS_KEPT
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
 
 
 def digest(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -38,7 +38,7 @@ RAISE_LEVEL: Final = b"RAFT.LEVEL"
 
 
 def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.LEVEL level: from here on all members know it (`kv.features`). The leader alone puts it into
+    """RAFT.LEVEL level: from here on all members know it (`kv.protocol.features`). The leader alone puts it into
     the log."""
     former, space.level = space.level, max(space.level, integer(argv[1]) or 0)
     if former < TYPES <= space.level:

@@ -10,21 +10,16 @@ import gc
 from functools import partial
 from typing import Final
 
-from balsadb.kv.command import Command, Kind
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
-from balsadb.kv.commands.numbers import integer
+from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.features import ROBUST, TYPES
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import CHANGE_BYTES_MAX
-from balsadb.kv.lua.execution import Program, ScriptError
-from balsadb.kv.lua.failure import LuaSyntaxError
-from balsadb.kv.lua.host import Forms, Host
-from balsadb.kv.lua.limits import STEPS_MAX
-from balsadb.kv.refusals import NOT_IN_SCRIPT, OVER_BUDGET, SCRIPT_TOO_LARGE, Refused, wrong_arity
-from balsadb.kv.reply import (
+from balsadb.kv.protocol.errors import NOT_IN_SCRIPT, OVER_BUDGET, SCRIPT_TOO_LARGE, Refused, wrong_arity
+from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import (
     OK,
     Blocked,
     Distinct,
@@ -38,7 +33,12 @@ from balsadb.kv.reply import (
     Status,
     Text,
 )
-from balsadb.kv.scripts import Scripts
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scripts import Scripts
+from balsadb.lua.execution import Program, ScriptError
+from balsadb.lua.runtime.failure import LuaSyntaxError
+from balsadb.lua.runtime.host import Forms, Host
+from balsadb.lua.runtime.limits import STEPS_MAX
 
 _scripting = Family("scripting", "scripting")
 
@@ -63,7 +63,7 @@ READS: Final = 1
 WRITES: Final = 2
 """Values of `Keyspace.scripting`."""
 DIRECT: Final[dict[bytes, Command]] = {}
-"""What a script that may write can always run, by name; `kv.execution` fills it from the table."""
+"""What a script that may write can always run, by name; `kv.apply.execution` fills it from the table."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.local import local, sub
-from balsadb.kv.features import UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 
 SENTINEL: Final = (
     sub(b"CKQUORUM", 3, b"", b"Say whether enough nodes are there to elect a leader"),

@@ -4,20 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.batch import EXEC, ONCE
-from balsadb.kv.command import Command, Handler, Kind, Subcommand
-from balsadb.kv.command_record import ONCE_WORDS, CommandRecord
 from balsadb.kv.commands.local import sub
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import (
-    NAME_BYTES_MAX,
-    SEQUENCE_MAX,
-    SESSION_NONCE_BYTES_MAX,
-    SESSION_TTL_MS_MAX,
-    SESSION_TTL_MS_MIN,
-)
-from balsadb.kv.refusals import (
+from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
+from balsadb.kv.protocol.batch import EXEC, ONCE
+from balsadb.kv.protocol.errors import (
     BAD_NONCE,
     BAD_SEQUENCE,
     BAD_TTL,
@@ -27,8 +17,18 @@ from balsadb.kv.refusals import (
     unknown_subcommand,
     wrong_arity,
 )
-from balsadb.kv.reply import OK, Blocked, Refusal, Reply, Status
-from balsadb.kv.sessions import Session
+from balsadb.kv.protocol.limits import (
+    NAME_BYTES_MAX,
+    SEQUENCE_MAX,
+    SESSION_NONCE_BYTES_MAX,
+    SESSION_TTL_MS_MAX,
+    SESSION_TTL_MS_MIN,
+)
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Blocked, Refusal, Reply, Status
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.session_record import ONCE_WORDS, CommandRecord
+from balsadb.kv.state.sessions import Session
 
 LAST: Final = b"!"
 """Stands behind the `ack` of a command that has waited for as long as it may, and waits no more. Its answer

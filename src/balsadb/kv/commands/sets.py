@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, check_lookups, check_reply, take_count, take_integer
+from balsadb.kv.commands.arguments import check_lookups, check_reply, take_count, take_integer
+from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.operands import Operand, find_operands
-from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import LOOKUPS_MAX
-from balsadb.kv.pages import SET
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import Distinct, Refusal, Reply
-from balsadb.kv.tree import ABSENT, Tree, looks_at
+from balsadb.kv.commands.sampling import draw, take_drawing
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items
+from balsadb.kv.protocol.limits import LOOKUPS_MAX
+from balsadb.kv.protocol.reply import Distinct, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import SET
+from balsadb.kv.types.btree import ABSENT, Tree, looks_at
 
 _set = Family("set")
 

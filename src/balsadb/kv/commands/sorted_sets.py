@@ -6,25 +6,18 @@ import math
 from functools import partial
 from typing import Final
 
-from balsadb.doubles import shortest
-from balsadb.kv.commands.arguments import (
-    check_items,
-    slice_bounds,
-    take_count,
-    take_integer,
-    take_score,
-    take_timeout,
-)
+from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_score, take_timeout
+from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.drawing import draw, take_drawing
 from balsadb.kv.commands.lists import take_mpop
-from balsadb.kv.commands.scanning import ScanOptions, scan_tree, take_cursor
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import SORTED_SET, Collection
-from balsadb.kv.ranking import TREES, Ranking
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import NullArray, Pairs, Refusal, Reply
-from balsadb.kv.scores import parse_score
+from balsadb.kv.commands.sampling import draw, take_drawing
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items
+from balsadb.kv.protocol.reply import NullArray, Pairs, Refusal, Reply
+from balsadb.kv.protocol.scores import parse_score
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import SORTED_SET, Collection
+from balsadb.kv.types.sorted_sets import TREES, Ranking
+from balsadb.util.doubles import shortest
 
 _zset = Family("sorted-set")
 

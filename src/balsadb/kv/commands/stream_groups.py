@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Kind
 from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.stream_reading import no_group
 from balsadb.kv.commands.streams import find, own, take_id, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX, REPLY_BYTES_MAX
-from balsadb.kv.pages import weight
-from balsadb.kv.refusals import SYNTAX_ERROR, shown
-from balsadb.kv.reply import OK, NullArray, Refusal, Reply
-from balsadb.kv.streams import (
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
+from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import weight
+from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.streams import (
     ACTIVE,
     CONSUMERS,
     DELIVERED,
@@ -32,7 +33,6 @@ from balsadb.kv.streams import (
     parse_id,
     show_id,
 )
-from balsadb.kv.tree import ABSENT
 
 _stream = Family("stream")
 

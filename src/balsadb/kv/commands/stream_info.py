@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from balsadb.kv.command import Kind
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_entries
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX
-from balsadb.kv.refusals import NO_SUCH_KEY, SYNTAX_ERROR
-from balsadb.kv.reply import Mapping, Refusal, Reply
-from balsadb.kv.streams import (
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
+from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.types.streams import (
     ACTIVE,
     CONSUMERS,
     DELIVERED,

@@ -7,12 +7,13 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX, REPLY_BYTES_MAX
-from balsadb.kv.pages import weight
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused
-from balsadb.kv.reply import Keyed, NullArray, Refusal, Reply
-from balsadb.kv.streams import (
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.reply import Keyed, NullArray, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import weight
+from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.streams import (
     ACTIVE,
     DELIVERED,
     FIRST,
@@ -25,7 +26,6 @@ from balsadb.kv.streams import (
     previous_id,
     show_id,
 )
-from balsadb.kv.tree import ABSENT
 
 _stream = Family("stream")
 

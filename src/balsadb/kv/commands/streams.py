@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items, take_integer
+from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import ITEMS_MAX
-from balsadb.kv.pages import STREAM, Collection
-from balsadb.kv.refusals import NO_SUCH_KEY, SYNTAX_ERROR, Refused, wrong_arity
-from balsadb.kv.reply import OK, NullArray, Refusal, Reply
-from balsadb.kv.streams import (
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, Refused, check_items, wrong_arity
+from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import STREAM, Collection
+from balsadb.kv.types.streams import (
     FIRST,
     LAST,
     NODE_ENTRIES,

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Command, Kind
-from balsadb.kv.commands.options import parse_options
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
-from balsadb.kv.pages import Collection
-from balsadb.kv.records import Record
-from balsadb.kv.refusals import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, Refused, wrong_arity
-from balsadb.kv.reply import OK, Refusal, Reply
+from balsadb.kv.commands.set_options import parse_options
+from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, Refused, wrong_arity
+from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.records import Record
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 

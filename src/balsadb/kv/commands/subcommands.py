@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsadb.kv.command import Subcommand
-from balsadb.kv.limits import NAME_BYTES_MAX
-from balsadb.kv.refusals import Refused, unknown_subcommand, wrong_arity
-from balsadb.kv.reply import Reply, Status
+from balsadb.kv.commands.spec import Subcommand
+from balsadb.kv.protocol.errors import Refused, unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.reply import Reply, Status
 
 
 def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes:

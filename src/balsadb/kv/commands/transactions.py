@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.command import Command, Kind
 from balsadb.kv.commands.local import local
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.reply import Reply
+from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state.keyspace import Keyspace
 
 
 def versions(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from balsadb.kv.streams import Entry
+from balsadb.kv.types.streams import Entry
 
 
 class Elements:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from balsadb.kv.pages import LIST
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.loading import VALKEY_HASH
 from balsadb.kv.rdb.packed import write_listpack
 from balsadb.kv.rdb.payload import VALKEY_VERSION, seal, write_length, write_string
-from balsadb.kv.streams import FIRST, Entry, split_id
+from balsadb.kv.store.pages import LIST
+from balsadb.kv.types.streams import FIRST, Entry, split_id
 
 OLDEST_VERSION: Final = 9
 """That of Redis 5 and 6, whose streams have no counters."""

@@ -6,16 +6,16 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_items
-from balsadb.kv.commands.numbers import INTEGER_MAX, integer
-from balsadb.kv.features import ROBUST
-from balsadb.kv.pages import LIST, SET
+from balsadb.kv.protocol.errors import check_items
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
 from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read_zipmap
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal, version_of
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
-from balsadb.kv.streams import FIRST, Entry, make_id, split_id
+from balsadb.kv.store.pages import LIST, SET
+from balsadb.kv.types.streams import FIRST, Entry, make_id, split_id
 
 DEADLINE_MAX: Final = 2**46 - 1
 """Redis keeps the deadlines of fields in 46 bits."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.features import NEWEST, ROBUST
-from balsadb.kv.limits import ITEMS_MAX
+from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
 _ELEMENTS_MAX: Final = 3 * ITEMS_MAX

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.features import NEWEST, ROBUST
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.kv.rdb.checksum import checksum
-from balsadb.kv.refusals import Refused
-from balsadb.kv.reply import Refusal
 
 VERSION_MAX: Final = 14
 """That of Redis 8.8. Payloads of later versions are refused, as Redis does."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from balsadb.kv.features import NEWEST
-from balsadb.kv.limits import CHANGE_BYTES_MAX, ITEMS_MAX
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, ITEMS_MAX
 
 UNLIMITED: Final = 2**62
 """The limits of `RESTORE` protect a node. A command-line tool needs none."""

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.batch import count_commands
+from balsadb.kv.protocol.batch import count_commands
 from balsadb.raft.messages import Propose
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import Index, NodeId

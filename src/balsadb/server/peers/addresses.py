@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from balsadb.address import parse_address
 from balsadb.errors import UsageError
 from balsadb.raft.types import Configuration, NodeId
+from balsadb.util.address import parse_address
 
 ADDRESSES_MAX = 256
 """Nodes whose calls are answered at the address that they say; members are known without a limit."""

@@ -15,14 +15,14 @@ from collections.abc import Callable
 import msgspec
 
 from balsadb.errors import StorageError
-from balsadb.kv.batch import FORMAT_VERSION
-from balsadb.kv.features import USERS
+from balsadb.kv.protocol.batch import FORMAT_VERSION
+from balsadb.kv.protocol.features import USERS
 from balsadb.raft.types import NodeId
 from balsadb.replica.identity import stranger
 from balsadb.replica.replica import Replica
 from balsadb.server.peers.copies import Copies, Verdict
 from balsadb.server.runtime.failure import stop_process
-from balsadb.storage.datadir import DataDirectory, Meta
+from balsadb.storage.directory.datadir import DataDirectory, Meta
 from balsadb.version import __version__
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Refused, Welcome
 from balsadb.wire.handshake import MESSAGES

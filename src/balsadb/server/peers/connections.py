@@ -16,19 +16,19 @@ import socket
 import ssl
 from typing import Final, cast
 
-from balsadb.address import format_address
 from balsadb.errors import ProtocolError
 from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
 from balsadb.server import sockets
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.peers import names
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver
 from balsadb.server.peers.trust import Introduction, PeerTrust, Reception, Untrusted, certificate_of
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.security.tls_listener import TlsListener
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.tls.listener import TlsListener
+from balsadb.util.address import format_address
 from balsadb.wire.frame import (
     Challenge,
     FrameDecoder,

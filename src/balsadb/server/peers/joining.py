@@ -16,16 +16,16 @@ from typing import Any
 
 import msgspec
 
-from balsadb.address import parse_address
 from balsadb.errors import ProtocolError, UsageError
-from balsadb.kv.reply import Mapping, Refusal, Reply, Status
-from balsadb.password_file import read_password_file
+from balsadb.kv.protocol.reply import Mapping, Refusal, Reply, Status
 from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.peers import names
-from balsadb.tls import describe, is_spoken_at
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import parse_address
+from balsadb.util.password_file import read_password_file
+from balsadb.util.tls import describe, is_spoken_at
 
 FIND_SECONDS_MAX = 10.0
 """How long a starting node looks for its cluster before it gives up."""

@@ -17,9 +17,9 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from typing import TypeVar
 
-from balsadb.address import is_ip_address, is_loopback, parse_address
 from balsadb.errors import UsageError
-from balsadb.server.observability.event_log import event_log
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import is_ip_address, is_loopback, parse_address
 
 LOOKUP_SECONDS_MAX = 2.0
 """An attempt waits this long for the addresses of a name. The lookup goes on; the next attempt joins it."""

@@ -14,16 +14,16 @@ from collections.abc import Callable, Container
 from contextlib import AbstractAsyncContextManager
 
 from balsadb.errors import LocalFault, ProtocolError
-from balsadb.kv.bookkeeping import Bookkeeping
-from balsadb.kv.machine import load_sessions
-from balsadb.kv.sessions import Sessions
+from balsadb.kv.apply.machine import load_sessions
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.store.metadata import Bookkeeping
 from balsadb.raft.types import Index, NodeId
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.failure import stop_process
-from balsadb.storage.state import StateDirectory, StateStore
-from balsadb.storage.transfer import Incoming, Outgoing
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.frame import FrameDecoder, encode_transfer
 from balsadb.wire.transfer import Chunk, Installed, Offer, Resume, Transfer
 

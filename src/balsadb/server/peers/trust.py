@@ -23,14 +23,14 @@ from typing import Any, Final
 
 import msgspec
 
-from balsadb import tls
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.raft.types import NodeId
-from balsadb.server.observability.event_log import event_log
-from balsadb.server.security.certificates import Certificate, Certificates, names_in, names_node, node_uri
-from balsadb.server.security.reloading import Reloaded
-from balsadb.text_file import MARK, plain, read_secret
-from balsadb.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.tls.certificates import Certificate, Certificates, names_in, names_node, node_uri
+from balsadb.server.tls.reloading import Reloaded
+from balsadb.util import tls
+from balsadb.util.text_file import MARK, plain, read_secret
+from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX
 from balsadb.wire.handshake import (
     SHARED_SECRET,
     Challenge,

@@ -1,1 +1,1 @@
-"""The process of a node: how it starts and stops, its drive loop, its disk and its clocks."""
+"""The drive loop of a node, with its disk, checkpoints, clocks and watchdog."""

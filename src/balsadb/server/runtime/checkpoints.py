@@ -14,15 +14,15 @@ from time import perf_counter
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
-from balsadb.kv.checkpoint import Batch, Checkpoint
-from balsadb.kv.delta import DeltaStore
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.checkpoint import Batch, Checkpoint
 from balsadb.replica.replica import Replica
-from balsadb.server.observability.event_log import event_log
-from balsadb.server.observability.telemetry import Histogram
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.memory import leaves_garbage, spare_what_lives
-from balsadb.storage.state import STALL_SECONDS, StateStore
+from balsadb.server.telemetry.counters import Histogram
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
 
 REST_SECONDS: Final = 0.0015
 """Least time between two slices; half of it when the next checkpoint is near. All nodes make theirs after

@@ -8,8 +8,8 @@ import random
 import secrets
 
 from balsadb.errors import DataError, UsageError
-from balsadb.kv.machine import StateMachine
-from balsadb.kv.presence import Presence
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.store.existence_filter import Presence
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node as RaftNode
@@ -19,13 +19,13 @@ from balsadb.replica import Replica, ReplicaOptions
 from balsadb.replica.identity import OLD_META, later_start
 from balsadb.replica.limits import staggered
 from balsadb.server.config import ServeConfig
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime.driver import TICK_SECONDS
-from balsadb.storage.datadir import DataDirectory, check_rights
-from balsadb.storage.files import OsFiles
-from balsadb.storage.opening import open_log
-from balsadb.storage.state import StateDirectory
-from balsadb.storage.wal import WalOptions
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.directory.datadir import DataDirectory, check_rights
+from balsadb.storage.directory.opening import open_log
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state.rocksdb import StateDirectory
+from balsadb.storage.wal.log import WalOptions
 
 FILL_REST_SECONDS = 0.01
 """Pause between two steps in which the log's next file is filled ahead of need."""

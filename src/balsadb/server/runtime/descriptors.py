@@ -11,7 +11,7 @@ import contextlib
 import resource
 
 from balsadb.errors import UsageError
-from balsadb.storage.state import files_max
+from balsadb.storage.state.rocksdb import files_max
 
 OTHER_FILES_MAX = 64
 """Descriptors kept free beside the state's: for the log, standard streams, event loop, reads of the log."""

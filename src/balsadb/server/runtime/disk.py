@@ -17,7 +17,7 @@ from typing import Final, NoReturn, Protocol
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.types import Entry, Index
 from balsadb.server.runtime.failure import stop_process
-from balsadb.storage.wal import WalWrite
+from balsadb.storage.wal.log import WalWrite
 
 BEGIN_SECONDS_MAX = 0.0005
 """How long the loop waits for a sync to begin. Not `Final`, so that tests reach it in compiled code, too."""
@@ -26,7 +26,7 @@ STOP_SECONDS: Final = 10.0
 
 
 class Log(Protocol):
-    """A WAL as the drive loop uses it; see `storage.wal.Wal`."""
+    """A WAL as the drive loop uses it; see `storage.wal.log.Wal`."""
 
     def plan(self, batch: WriteBatch) -> WalWrite:
         """Decide what bytes go where."""

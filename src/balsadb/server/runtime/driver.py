@@ -16,9 +16,9 @@ from functools import partial
 from typing import Final, NoReturn, Protocol
 
 from balsadb.errors import BalsaError, EntriesLost, ProtocolError, StorageError
-from balsadb.kv.checkpoint import Checkpoint
-from balsadb.kv.observed import Publication
-from balsadb.kv.records import Record
+from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.records import Record
 from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId
@@ -27,11 +27,11 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.prefetch import is_short, read_rest, read_some
-from balsadb.storage.wal import WalWrite
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.wal.log import WalWrite
 
 TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-from balsadb.server.observability.event_log import event_log
+from balsadb.server.telemetry.event_log import event_log
 
 EXIT_FAULT: Final = 3
 """Exit status of a node that stopped, or did not start, because it could not trust itself or its disk. An

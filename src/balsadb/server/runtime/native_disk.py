@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from balsadb.server.runtime.disk import Log, LogDisk
-from balsadb.storage.wal import WalWrite
+from balsadb.storage.wal.log import WalWrite
 
 COPIED_BYTES_MAX: Final = 256 * 1024
 """The loop copies no more than this for the thread, which takes it some ten microseconds."""

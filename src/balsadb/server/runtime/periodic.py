@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from balsadb.server.observability.event_log import event_log
+from balsadb.server.telemetry.event_log import event_log
 
 
 class Periodic:

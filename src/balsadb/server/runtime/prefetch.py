@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.deadlines import REFILL_HINTS
-from balsadb.kv.headers import CACHED_BYTES_MAX, header_of
-from balsadb.kv.prefetch import Need
-from balsadb.kv.records import Record
+from balsadb.kv.apply.prefetch import Need
+from balsadb.kv.store.expiry_index import REFILL_HINTS
+from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
+from balsadb.kv.store.records import Record
 from balsadb.replica.prefetch import Prefetch
-from balsadb.storage.state import KEYS_AT_ONCE
+from balsadb.storage.state.rocksdb import KEYS_AT_ONCE
 
 SHORT_KEYS_MAX: Final = 64
 """Keys that are read in a millisecond when the system has their files in memory."""

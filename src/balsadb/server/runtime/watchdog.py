@@ -20,9 +20,9 @@ import traceback
 from typing import Final
 
 from balsadb.replica.replica import Replica
-from balsadb.server.observability.event_log import event_log
 from balsadb.server.runtime import failure
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.telemetry.event_log import event_log
 
 EXIT_HUNG: Final = 4
 """Exit status of a node that the thread has ended. A restart may help."""

@@ -6,7 +6,7 @@ linearizable. Every client sends unique values, so a read tells which of its con
 
 from __future__ import annotations
 
-from balsadb.kv.reply import Reply
+from balsadb.kv.protocol.reply import Reply
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action
 

@@ -18,9 +18,9 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import TypeAlias
 
-from balsadb.kv.batch import EXEC, ONCE_EXEC, decode_batch
-from balsadb.kv.machine import Outcome
-from balsadb.kv.reply import Refusal
+from balsadb.kv.apply.machine import Outcome
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, decode_batch
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
 

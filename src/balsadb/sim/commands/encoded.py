@@ -6,11 +6,11 @@ import random
 from functools import cache
 from typing import Final
 
-from balsadb.kv.hyperloglog import REGISTERS
-from balsadb.kv.pages import LIST, SET
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
 from balsadb.kv.rdb.dumping import VERSION_WITH_DEADLINES, dump
 from balsadb.kv.rdb.payload import seal, unseal
+from balsadb.kv.store.pages import LIST, SET
+from balsadb.kv.types.hyperloglog import REGISTERS
 
 _EDGE_BYTES: Final = b"\x00\x01\x3f\x40\x7f\x80\x81\xc0\xc3\xf0\xfe\xff"
 

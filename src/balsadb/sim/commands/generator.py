@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from balsadb.kv.batch import EXEC, ONCE, ONCE_EXEC
-from balsadb.kv.command import Command, Kind
-from balsadb.kv.key_specs import key_places
-from balsadb.kv.refusals import SESSION_EXPIRED, WRONG_TYPE
-from balsadb.kv.reply import Refusal, Reply
-from balsadb.kv.table import COMMANDS, lookup
+from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
+from balsadb.kv.protocol.errors import SESSION_EXPIRED, WRONG_TYPE
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.sim.commands import scripts
 from balsadb.sim.commands.encoded import damaged, damaged_payload
 from balsadb.sim.commands.syntax import draw_words, is_placeholder

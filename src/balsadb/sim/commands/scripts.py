@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from balsadb.kv.lua.environment import CONSTANTS
-from balsadb.kv.lua.limits import DEPTH_MAX, LIBRARY_CALL_DEPTH
-from balsadb.kv.lua.values import FrozenTable
+from balsadb.lua.runtime.limits import DEPTH_MAX, LIBRARY_CALL_DEPTH
+from balsadb.lua.runtime.values import FrozenTable
+from balsadb.lua.stdlib.environment import CONSTANTS
 
 AROUND: Final = (
     b"return redis.call(unpack(ARGV))",

@@ -10,7 +10,7 @@ from balsadb.kv.rdb import dumping
 from balsadb.kv.rdb.content import Content, Entries, Fields
 from balsadb.kv.rdb.packed import has_disputed_size
 from balsadb.kv.rdb.payload import VALKEY_VERSION
-from balsadb.kv.streams import FIRST
+from balsadb.kv.types.streams import FIRST
 
 _NAME: Final = re.compile(r"(redis|valkey)-(\d{1,3})(?:\.(\d{1,3}))?(?:\.\d+)?")
 _CHOOSE: Final = "Say which server is to load the file, as in --for redis-8.8 or --for valkey-9.1"

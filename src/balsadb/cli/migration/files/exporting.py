@@ -18,13 +18,13 @@ from balsadb.cli.migration.progress import show_progress
 from balsadb.cli.migration.target import BATCH_BYTES, BATCH_COMMANDS, Target
 from balsadb.cli.output import say
 from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
-from balsadb.kv.commands.scans import SCAN_KEYS_MAX
-from balsadb.kv.databases import DATABASES
+from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
 from balsadb.kv.rdb import dumping
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal
-from balsadb.printable import printable
+from balsadb.kv.store.databases import DATABASES
+from balsadb.util.printable import printable
 
 _LOADED_BY: Final = {
     dumping.OLDEST_VERSION: "Redis 5 or later, or Valkey,",

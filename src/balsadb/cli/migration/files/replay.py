@@ -18,16 +18,16 @@ from balsadb.cli.migration.files.scratch import Scratch
 from balsadb.cli.migration.files.translations import TRANSLATIONS
 from balsadb.cli.migration.target import KEY_TOO_LONG, Stored
 from balsadb.errors import UsageError
-from balsadb.kv.databases import DATABASES
-from balsadb.kv.limits import KEY_BYTES_MAX
-from balsadb.kv.pages import STREAM, Collection
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Entries
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
-from balsadb.kv.refusals import Refused
-from balsadb.kv.streams import FIRST, LAST, Stream
-from balsadb.kv.table import lookup
+from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.pages import STREAM, Collection
+from balsadb.kv.types.streams import FIRST, LAST, Stream
 
 _BLIND: Final = frozenset(
     b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "

@@ -19,25 +19,25 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsadb.errors import LocalFault, StorageError
-from balsadb.kv.bookkeeping import Bookkeeping, version_of
-from balsadb.kv.commands.dumps import store, stream_content
-from balsadb.kv.commands.numbers import INTEGER_MAX
-from balsadb.kv.delta import DeltaStore
-from balsadb.kv.digests import Digests
-from balsadb.kv.execution import run_inside
-from balsadb.kv.features import NEWEST
-from balsadb.kv.history import History
-from balsadb.kv.keyspace import Keyspace
-from balsadb.kv.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
+from balsadb.kv.apply.acl import Users
+from balsadb.kv.apply.execution import run_inside
+from balsadb.kv.commands.dump import store, stream_content
+from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, Refused
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.numbers import INTEGER_MAX
+from balsadb.kv.protocol.reply import Refusal
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
-from balsadb.kv.records import deadline_of
-from balsadb.kv.refusals import NOT_IN_TRANSACTION, Refused
-from balsadb.kv.reply import Refusal
-from balsadb.kv.sessions import Sessions
-from balsadb.kv.streams import Stream
-from balsadb.kv.tree import Tree
-from balsadb.kv.users import Users
-from balsadb.storage.state import StateStore
+from balsadb.kv.state.change_feed import History
+from balsadb.kv.state.digests import Digests
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.metadata import Bookkeeping, version_of
+from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
+from balsadb.kv.store.records import deadline_of
+from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.streams import Stream
+from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45
 """Some 1,100 years, and half of what the deadline of a field may be."""

@@ -11,10 +11,10 @@ from typing import Final
 
 from balsadb.cli.migration.files.scratch import Scratch
 from balsadb.kv.commands import streams
-from balsadb.kv.commands.numbers import INTEGER_MAX
+from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.rdb.loading import NOBODY
-from balsadb.kv.streams import DELIVERED, NAME, Group, Stream
-from balsadb.kv.tree import ABSENT
+from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.streams import DELIVERED, NAME, Group, Stream
 
 _KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
 """What becomes of pending entries when their entry is deleted, since Redis 8.2."""

@@ -17,12 +17,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.kv.refusals import unknown_command
-from balsadb.kv.reply import Reply
+from balsadb.kv.protocol.errors import unknown_command
+from balsadb.kv.protocol.reply import Reply
 from balsadb.server.clients.commands import connection, refused
 from balsadb.server.clients.commands.acl import ACL
 from balsadb.server.clients.commands.client import CLIENT, monitor
-from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.cluster import CLUSTER
 from balsadb.server.clients.commands.command import COMMAND
 from balsadb.server.clients.commands.config import CONFIG
@@ -33,8 +32,9 @@ from balsadb.server.clients.commands.raft import RAFT
 from balsadb.server.clients.commands.sentinel import SENTINEL
 from balsadb.server.clients.commands.slow import LATENCY, SLOWLOG
 from balsadb.server.clients.commands.subcommands import Handler
-from balsadb.server.clients.commands.texts import word
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import word
 
 __all__ = ["HANDLERS", "ClientState", "NodeStatus", "NodeView", "run"]
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from secrets import token_hex
 from typing import Final
 
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import NOT_AN_INTEGER, unknown_command, wrong_arity
-from balsadb.kv.reply import Refusal, Reply
-from balsadb.kv.rights import CATEGORIES, commands_of
-from balsadb.kv.table import COMMANDS
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.apply.permissions import CATEGORIES, commands_of
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.server.clients.commands.subcommands import Family, fits
-from balsadb.server.clients.commands.texts import shown, word
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import shown, word
 
 CHANGES: Final = frozenset({b"SETUSER", b"DELUSER"})
 """Subcommands that change the users."""

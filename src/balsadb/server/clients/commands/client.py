@@ -6,15 +6,15 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_timeout_ms
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import NOT_AN_INTEGER, SYNTAX_ERROR, Refused, wrong_arity
-from balsadb.kv.reply import OK, Refusal, Reply, Text
-from balsadb.kv.table import lookup
-from balsadb.server.clients.commands.client_state import ClientState, Mode
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, Refused, wrong_arity
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Refusal, Reply, Text
 from balsadb.server.clients.commands.subcommands import Family
-from balsadb.server.clients.commands.texts import is_plain, shown, word
 from balsadb.server.clients.commands.tracking import caching, get_redirection, tracking, tracking_info
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState, Mode
+from balsadb.server.clients.context.replies import is_plain, shown, word
 
 NAME_BYTES_MAX: Final = 1024
 """Names are kept as long as the connection lives, so they have a bound."""

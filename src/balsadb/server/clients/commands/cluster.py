@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import NOT_AN_INTEGER
-from balsadb.kv.reply import Mapping, Refusal, Reply, Text
-from balsadb.kv.slots import key_slot
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER
+from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Mapping, Refusal, Reply, Text
 from balsadb.raft.types import NO_NODE
-from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family
-from balsadb.server.clients.commands.texts import shown
 from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import shown
 
 SCANNED_KEYS_MAX: Final = 65_536
 """Keys are not sorted by slot, so counting those of one slot means looking at all: 20 ms for this many."""

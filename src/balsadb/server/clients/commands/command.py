@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.describe import describe, describe_subcommand
-from balsadb.kv.key_specs import key_places
-from balsadb.kv.refusals import SYNTAX_ERROR
-from balsadb.kv.reply import Distinct, Mapping, Refusal, Reply, Status
-from balsadb.kv.table import COMMANDS, Command, Subcommand, lookup
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.commands.describe import describe, describe_subcommand
+from balsadb.kv.commands.table import COMMANDS, Command, Subcommand, lookup
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.reply import Distinct, Mapping, Refusal, Reply, Status
 from balsadb.server.clients.commands.glob import matches
 from balsadb.server.clients.commands.subcommands import Family, full_name
-from balsadb.server.clients.commands.texts import WORD_BYTES_MAX, word
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import WORD_BYTES_MAX, word
 
 NAMES_MAX: Final = 1024
 """Names in one COMMAND INFO or DOCS. Each asks for a description, far longer than the name."""

@@ -2,7 +2,7 @@
 
 What decides how this server works is given at its start. Here it can be read, and "set" to the value that it
 has: a program that asks for `appendonly yes` gets what it wants, and one that asks for `maxmemory 1gb` is
-told that it does not. Settings without any effect here are kept by `server.clients.settings`.
+told that it does not. Settings without any effect here are kept by `server.clients.context.settings`.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from collections.abc import Callable
 from collections.abc import Mapping as AbstractMapping
 from typing import Final, NamedTuple
 
-from balsadb.kv.databases import DATABASES
-from balsadb.kv.event_classes import parse_classes, show_classes
-from balsadb.kv.refusals import SYNTAX_ERROR
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.event_classes import parse_classes, show_classes
+from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
+from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands.glob import is_literal, matches
 from balsadb.server.clients.commands.subcommands import Family
-from balsadb.server.clients.commands.texts import WORD_BYTES_MAX, shown
 from balsadb.server.clients.commands.topology import split_address
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.settings import (
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import WORD_BYTES_MAX, shown
+from balsadb.server.clients.context.settings import (
     ALIASES,
     SLOW_COMMANDS,
     SLOWER_THAN_US,

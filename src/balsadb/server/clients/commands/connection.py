@@ -5,15 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.databases import database_number
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import SYNTAX_ERROR, Refused, wrong_arity
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, wrong_arity
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
+from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
-from balsadb.server.clients.commands.client_state import ClientState
-from balsadb.server.clients.commands.texts import PONG, shown, word
 from balsadb.server.clients.commands.topology import head
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.login import Login
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.context.replies import PONG, shown, word
 
 REDIS_VERSION: Final = b"7.4.1"
 """The version of Redis whose commands and words this server follows; clients switch features by it."""
@@ -22,7 +23,7 @@ REDIS_MODE: Final = b"standalone"
 Cluster-aware clients ask CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
 
 TOO_MANY_CLIENTS: Final = Refusal(b"ERR max number of clients reached")
-WRONG_PASSWORD: Final = Refusal(b"WRONGPASS invalid username-password pair or user is disabled.")
+
 _PASSWORD: Final = b" "
 """Where `_hello_options` puts it: no option is called so."""
 _NO_PROTOCOL: Final = Refusal(b"NOPROTO unsupported protocol version")

@@ -9,14 +9,14 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
-from balsadb.kv.refusals import wrong_arity
-from balsadb.kv.reply import Reply, Text
+from balsadb.kv.protocol.errors import wrong_arity
+from balsadb.kv.protocol.reply import Reply, Text
 from balsadb.raft.types import NO_NODE, NodeId
-from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
-from balsadb.server.clients.commands.texts import word
 from balsadb.server.clients.commands.topology import Site, head, sites, split_address
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import word
 from balsadb.version import __version__
 
 Fields: TypeAlias = list[tuple[str, str | int]]

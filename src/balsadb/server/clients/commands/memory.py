@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.refusals import SYNTAX_ERROR
-from balsadb.kv.reply import Mapping, Reply, Text
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.reply import Mapping, Reply, Text
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
 
 MIB: Final = 1024 * 1024
 

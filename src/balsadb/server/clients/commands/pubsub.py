@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.glob import Glob
-from balsadb.kv.refusals import wrong_arity
-from balsadb.kv.reply import Reply, Several
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.errors import wrong_arity
+from balsadb.kv.protocol.glob import Glob
+from balsadb.kv.protocol.reply import Reply, Several
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.subscriptions import Kind
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.subscriptions import Kind
 
 
 def _subscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
 
 
 def _status(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

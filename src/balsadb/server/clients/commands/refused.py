@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.reply import Refusal, Reply
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
 
 _NO_FILE: Final = Refusal(
     b"ERR every answered write is on the disks of a majority; to get a copy in a file use balsadb backup"

@@ -11,15 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.observed import Publication
-from balsadb.kv.refusals import NOT_AN_INTEGER
-from balsadb.kv.reply import Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Mapping, NullArray, Publication, Refusal, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
-from balsadb.server.clients.commands.client_state import ClientState
 from balsadb.server.clients.commands.subcommands import Family, Handler
 from balsadb.server.clients.commands.topology import Site, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.context.client_state import ClientState
 
 SWITCH_MASTER: Final = b"+switch-master"
 """The channel on which clients of a Sentinel hear of another master."""

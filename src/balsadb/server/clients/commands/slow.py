@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import SYNTAX_ERROR
-from balsadb.kv.reply import OK, Mapping, Refusal, Reply, Text
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, Text
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.disclosure import REDACTED
-from balsadb.server.observability.latency import COMMAND, SYNC
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.redaction import REDACTED
+from balsadb.server.telemetry.latency import COMMAND, SYNC
 
 COUNT: Final = 10
 """Entries that SLOWLOG GET returns when it is not told how many."""

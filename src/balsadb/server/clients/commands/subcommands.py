@@ -1,6 +1,6 @@
 """Commands with subcommands: one way to look them up, check them and print their help.
 
-What subcommands there are, and with how many words, stands in the command table (`kv.table`) with everything
+What subcommands there are, and with how many words, stands in the command table (`kv.commands.table`) with everything
 else that COMMAND tells. A `Family` (CLIENT, CLUSTER, COMMAND, CONFIG, RAFT) joins it to the handlers.
 """
 
@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
-from balsadb.kv.refusals import wrong_arity
-from balsadb.kv.reply import Refusal, Reply, Status
-from balsadb.kv.table import COMMANDS, Subcommand
-from balsadb.server.clients.commands.client_state import ClientState
-from balsadb.server.clients.commands.texts import shown, word
+from balsadb.kv.commands.table import COMMANDS, Subcommand
+from balsadb.kv.protocol.errors import wrong_arity
+from balsadb.kv.protocol.reply import Refusal, Reply, Status
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import shown, word
 
 Handler: TypeAlias = Callable[[ClientState, NodeView, list[bytes]], Reply]
 """Answers one command. Never raises, whatever the arguments; may change the client's state."""

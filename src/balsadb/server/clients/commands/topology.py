@@ -10,10 +10,10 @@ from typing import Final
 
 import msgspec
 
-from balsadb.address import parse_address
 from balsadb.errors import UsageError
 from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
+from balsadb.util.address import parse_address
 
 SLOT_LAST: Final = 16383
 """Last hash slot of a Redis cluster; all slots are served by all nodes."""

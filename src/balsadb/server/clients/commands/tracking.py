@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.commands.numbers import integer
-from balsadb.kv.refusals import NOT_AN_INTEGER, SYNTAX_ERROR, Refused
-from balsadb.kv.reply import OK, Distinct, Mapping, Refusal, Reply
-from balsadb.server.clients.commands.client_state import ClientState, Interest, Mode
-from balsadb.server.clients.commands.texts import shown, word
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply
 from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState, Interest, Mode
+from balsadb.server.clients.context.replies import shown, word
 
 PREFIXES_MAX: Final = 64
 """Prefixes of one client: each changed key is compared with all."""

@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from balsadb.kv.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import Refusal, Reply
 from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
-from balsadb.server.clients.commands.client_state import ClientState
+from balsadb.server.clients.context.client_state import ClientState
 
 if TYPE_CHECKING:
-    from balsadb.server.clients.monitors import Monitors
-    from balsadb.server.clients.pause import Pause
-    from balsadb.server.clients.settings import Settings
-    from balsadb.server.clients.slow_log import SlowLog
-    from balsadb.server.clients.subscriptions import Subscriptions
-    from balsadb.server.clients.tracking import Tracking
-    from balsadb.server.clients.uses import Uses
-    from balsadb.server.observability.telemetry import CommandCounts
+    from balsadb.server.clients.context.settings import Settings
+    from balsadb.server.clients.services.hotkeys import Uses
+    from balsadb.server.clients.services.monitors import Monitors
+    from balsadb.server.clients.services.pause import Pause
+    from balsadb.server.clients.services.slow_log import SlowLog
+    from balsadb.server.clients.services.subscriptions import Subscriptions
+    from balsadb.server.clients.services.tracking import Tracking
+    from balsadb.server.telemetry.counters import CommandCounts
 
 
 class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,7 +177,7 @@ class NodeView(Protocol):
 
     @property
     def events(self) -> int:
-        """Classes of keyspace events that clients want to hear of (`kv.event_classes`)."""
+        """Classes of keyspace events that clients want to hear of (`kv.protocol.event_classes`)."""
         ...
 
     @property

@@ -1,0 +1,1 @@
+"""`balsadb backup` and `balsadb restore`."""

@@ -1,0 +1,65 @@
+"""How `backup` and `restore` end when they fail, hang or are stopped: they say that there is no result."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from balsadb.cli.failing import FAILED
+from balsadb.cli.output import say
+from balsadb.cli.signals import stopped_like_ctrl_c
+from balsadb.errors import AuthenticationError, BalsaError, DataError, UsageError
+from balsadb.storage.io.stalls import watching
+
+STALL_SECONDS_MIN: Final = 10.0
+
+
+@contextmanager
+def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]:
+    """Add the sentence `nothing` to whatever ends a command before it calls what this yields.
+
+    A call that hangs for twice `seconds`, which no socket's timeout allows, ends the process. It can't clean
+    up on a disk that hangs, so that is left to the next run.
+    """
+    done = threading.Event()
+    limit = max(2 * seconds, STALL_SECONDS_MIN)
+
+    def end_if_stuck(stuck_seconds: float) -> None:
+        if stuck_seconds >= limit:
+            result = "The work is done, but not the clean-up" if done.is_set() else nothing
+            _say_last(
+                f"a disk or mount has not answered for {limit:g} s. {result}; "
+                "run it again when it answers, or with a longer --timeout"
+            )
+            os._exit(FAILED)
+
+    with stopped_like_ctrl_c(), watching(end_if_stuck):
+        try:
+            yield done.set
+        except KeyboardInterrupt:
+            _say_last(
+                "stopped after the work was done" if done.is_set() else f"stopped. {nothing}; run it again"
+            )
+            raise
+        except (UsageError, AuthenticationError, DataError, BrokenPipeError):
+            raise  # they say what to do, and running it again would not help
+        except (BalsaError, OSError) as error:
+            if done.is_set():
+                raise
+            raise BalsaError(f"{_describe(error)}. {nothing}; run it again when that is mended") from error
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, OSError):
+        return f"{error.filename}: " * bool(error.filename) + f"{error.strerror or error}"
+    return str(error).rstrip(".")
+
+
+def _say_last(sentence: str) -> None:
+    with suppress(OSError):  # after SIGHUP there is no terminal
+        say(f"balsadb: {sentence}", error=True)
+        sys.stderr.flush()

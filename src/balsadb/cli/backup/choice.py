@@ -1,0 +1,75 @@
+"""Which of the backups in a directory or bucket `restore` takes.
+
+It takes the newest one of the only cluster there. Whenever that is in doubt or of no use, it stops and says
+which files the user may name: any other choice may lose data that is still there.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+
+from balsadb.cli.backup.text import show_keys, show_time
+from balsadb.cli.output import say_columns
+from balsadb.errors import BalsaError, DataError, StorageError, UsageError
+from balsadb.kv.store.databases import keys_among
+from balsadb.storage.backup.listing import Saved
+
+
+def show_saved(found: Sequence[Saved]) -> None:
+    """Print a line for each backup."""
+    rows = [("made (UTC)", "entry", "keys", "cluster", "file")]
+    for one in found:
+        name, cluster = os.path.basename(one.path), one.label.cluster if one.label else ""
+        if (info := one.info) is None:
+            rows.append(
+                ("damaged" if isinstance(one.failure, DataError) else "not read", "", "", cluster, name)
+            )
+        else:
+            keys = f"{keys_among(info.keys, info.databases):,}"
+            rows.append((show_time(info.created_ms), str(info.index), keys, cluster, name))
+    say_columns(rows)
+
+
+def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str | None) -> list[Saved]:
+    """Return the backup to be restored and then the older ones, of those up to the time `at`."""
+    labelled = [(one.label, one) for one in found if one.label]
+    # By the entry, since a clock may have been set back between two backups.
+    labelled.sort(key=lambda pair: (pair[0].entry, pair[0].created_ms), reverse=True)
+    candidates = [one for label, one in labelled if moment is None or label.created_ms < moment.stop]
+    for one in found:
+        if one.label is None:
+            raise _failure(one, candidates, "It may be the newest backup")
+    ids = {one.info.cluster_id for one in found if one.info}
+    if (clusters := max(len(ids), len({label.cluster for label, _ in labelled}))) > 1:
+        raise UsageError(
+            f"{directory} has backups of {clusters} clusters, so name the file.{_offer(candidates)}"
+        )
+    if not candidates:
+        raise UsageError(f"no backup in {directory} is of {at} or before")
+    if candidates[0].failure is not None:
+        raise _failure(candidates[0], candidates, "It is the newest backup")
+    return candidates
+
+
+def unsound(error: DataError, others: Sequence[Saved], role: str = "It is the newest backup") -> DataError:
+    """Return the error for a backup that is not sound, with the way to another one."""
+    remedy = f"{error.remedy}. {role}, and no other is taken unless you name it.{_offer(others)}"
+    return DataError(error.path, error.offset, error.problem, remedy)
+
+
+def _failure(one: Saved, others: Sequence[Saved], role: str) -> BalsaError:
+    if isinstance(one.failure, DataError):
+        return unsound(one.failure, others, role)
+    return StorageError(f"{one.failure}. {role}, and no other is taken unless you name it")
+
+
+def _offer(candidates: Sequence[Saved]) -> str:
+    """Return a line for the newest backup of each cluster."""
+    lines: dict[bytes, str] = {}
+    for one in candidates:
+        if (info := one.info) and one.label:
+            facts = f"cluster {one.label.cluster}, {show_keys(info)}, {show_time(info.created_ms)} UTC"
+            lines.setdefault(info.cluster_id, f"\nbalsadb restore {shlex.quote(one.path)} ...   # {facts}")
+    return "".join(lines.values())

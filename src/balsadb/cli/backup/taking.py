@@ -1,0 +1,135 @@
+"""backup, and its verification."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import time
+from contextlib import closing, suppress
+from typing import Final
+
+from balsadb.cli.backup.all_or_nothing import all_or_nothing
+from balsadb.cli.backup.source import fetch_state, find_http_ports
+from balsadb.cli.backup.text import show_keys, show_time
+from balsadb.cli.contact import Contact
+from balsadb.cli.output import print_json, say
+from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
+from balsadb.kv.store.databases import keys_among
+from balsadb.storage.backup.bucket import is_in_bucket
+from balsadb.storage.backup.file import SUFFIX, Summary, verify_backup, write_backup
+from balsadb.storage.backup.places import BucketPlace
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.workspace import workspace
+from balsadb.storage.state.rocksdb import StateStore
+from balsadb.util.address import parse_addresses
+
+ASK_SECONDS: Final = 5.0
+"""How long a server may take to say where its HTTP port is."""
+_EXISTS: Final = "{} exists already; a backup gets a new file"
+
+
+def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool) -> None:
+    """Write the state of the first server that gives it into a new file."""
+    addresses = [] if sources is None else parse_addresses(sources, "--from")
+    with all_or_nothing("No backup was made", seconds) as done:
+        target = _NewObject(path, seconds) if is_in_bucket(path) else _NewFile(path)
+        addresses = addresses or find_http_ports(contact, min(seconds, ASK_SECONDS))
+        with workspace(target.beside, "backup") as work:
+            source, files = fetch_state(addresses, work, contact.credentials, seconds)
+            try:
+                with closing(StateStore(files, read_only=True)) as state:
+                    summary = target.put(state, work)
+                    done()
+            except DataError as error:
+                problem = f"the state that {source} gave is not sound ({error.problem})"
+                raise ProtocolError(f"{problem}; name another node: --from HOST:9001") from error
+        target.tidy()
+    _show(path, summary, as_json, f" from {source}")
+
+
+class _NewFile:
+    """A backup in a directory. It is made beside its name and renamed, so a file of that name is whole."""
+
+    def __init__(self, path: str) -> None:
+        self._path, self.beside = path, os.path.dirname(os.path.abspath(path))
+        if os.path.lexists(path):
+            raise UsageError(_EXISTS.format(path))
+        if not os.path.isdir(self.beside):
+            raise UsageError(f"{self.beside} is not a directory; make it before the backup")
+
+    def put(self, state: StateStore, work: str) -> Summary:
+        made = f"{work}/backup"
+        summary = write_backup(made, state, int(time.time() * 1000))
+        with suppress(DataError):
+            if verify_backup(made) == summary:
+                self._name(made)
+                return summary
+        raise StorageError(f"{self._path}: what was written is not what is there; check the disk")
+
+    def _name(self, made: str) -> None:
+        if os.path.lexists(self._path):
+            raise StorageError(f"{self._path} was made by someone else meanwhile")
+        try:
+            OsFiles().rename(made, self._path)
+            OsFiles().sync_directory(self.beside)
+        except BaseException:
+            if not os.path.lexists(made):  # a name that may not be durable must not stand for a backup
+                with suppress(OSError):
+                    os.unlink(self._path)
+            raise
+
+    def tidy(self) -> None:
+        """The workspace has removed what killed runs have left."""
+
+
+class _NewObject:
+    """A backup in a bucket."""
+
+    def __init__(self, path: str, seconds: float) -> None:
+        url, _, self._name = path.rpartition("/")
+        if not (is_in_bucket(url) and self._name.endswith(SUFFIX)):
+            raise UsageError(f"{path}: write s3://BUCKET/PREFIX/NAME{SUFFIX}")
+        self._place, self.beside = BucketPlace(url, seconds, throttled=False), tempfile.gettempdir()
+        if self._name in self._place.names() or self._place.has(self._name):
+            raise UsageError(_EXISTS.format(path))
+
+    def put(self, state: StateStore, work: str) -> Summary:
+        return self._place.put(self._name, state, int(time.time() * 1000), "")
+
+    def tidy(self) -> None:
+        """Remove the uploads of killed runs."""
+        try:
+            self._place.remove_uploads(lambda name: name == self._name)
+        except StorageError as error:
+            say(f"The backup is made, but parts of earlier ones may still take room: {error}", error=True)
+
+
+def verify(path: str, seconds: float, as_json: bool) -> None:
+    """Read a whole backup and say what it is."""
+    with all_or_nothing("The backup was not checked", seconds):
+        summary = verify_backup(path, seconds)
+    _show(path, summary, as_json)
+
+
+def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
+    info, checksum = summary.info, summary.checksum.hex()
+    if as_json:
+        facts = {
+            "file": path,
+            "cluster_id": info.cluster_id.hex(),
+            "index": info.index,
+            "term": info.term,
+            "log_time_ms": info.log_time_ms,
+            "keys": keys_among(info.keys, info.databases),
+            "bytes": summary.length,
+            "created_ms": info.created_ms,
+            "sha256": checksum,
+        }
+        print_json(facts)
+        return
+    created = f"{show_time(info.created_ms)} UTC"
+    say(f"{path}: a sound backup{source}")
+    say(f"  state    as of entry {info.index} of term {info.term}, {show_keys(info)}")
+    say(f"  cluster  {info.cluster_id.hex() or 'not named yet'}")
+    say(f"  file     {summary.length:,} bytes, made {created}")
+    say(f"  sha256   {checksum}")

@@ -1,0 +1,19 @@
+"""How `backup` and `restore` write times and numbers of keys."""
+
+from __future__ import annotations
+
+import time
+
+from balsadb.kv.store.databases import keys_among
+from balsadb.storage.backup.file import BackupInfo
+
+
+def show_time(time_ms: int) -> str:
+    """Return a time in UTC, to the second."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(time_ms / 1000))
+
+
+def show_keys(info: BackupInfo) -> str:
+    """Return how many keys a backup has, with the word."""
+    number = keys_among(info.keys, info.databases)
+    return f"{number:,} key{'s' * (number != 1)}"

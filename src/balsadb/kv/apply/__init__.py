@@ -1,0 +1,1 @@
+"""Applies log entries: permissions, prefetching, execution, expiry and notifications."""

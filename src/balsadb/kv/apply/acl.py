@@ -1,0 +1,334 @@
+"""Users with their passwords and rights. Replicated state (rule S7).
+
+What holds at every moment, on every replica after the same entry:
+
+* A user is the name and the log index at which it was made: a later user of the same name is another one.
+* A command runs with the rights that its user has at the command's own place in the log, so a late payload
+  uses no right that was taken away.
+* A user who is deleted or switched off has no rights.
+* `default` is not in here: it may do everything, and its password is the matter of each node.
+* There are no passwords in here, only salted hashes, made by the node that puts a change into the log.
+* Counts and bytes are bounded by constants.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import LocalFault
+from balsadb.kv.apply.permissions import Rights, goes_with, is_known, split_pattern
+from balsadb.kv.commands.table import lookup, wrong_arity
+from balsadb.kv.protocol.errors import (
+    BAD_USER_NAME,
+    DEFAULT_USER,
+    OTHER_SALT,
+    TOO_MANY_USERS,
+    USER_GONE,
+    USERS_TOO_LARGE,
+    bad_modifier,
+    shown,
+)
+from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.kv.protocol.limits import (
+    USER_NAME_BYTES_MAX,
+    USER_PASSWORDS_MAX,
+    USER_PATTERNS_MAX,
+    USERS_BYTES_MAX,
+    USERS_MAX,
+)
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.user import AccountView, User
+from balsadb.util.messagepack import Decoder
+
+DEFAULT: Final = b"default"
+"""The user who may do everything. Its commands need no mark in the log."""
+SECRET: Final = b"(redacted)"
+"""Stands in error texts for a modifier that is about a password."""
+_SECRETS: Final = (b">", b"<", b"#", b"!")
+
+_HASH_BYTES: Final = len(b"scrypt:") + 32 + 1 + 64
+_HEX: Final = frozenset(b"0123456789abcdef")
+_VOID: Final = frozenset({b"sanitize-payload", b"skip-sanitize-payload"})
+_KEY_KINDS: Final = {b"%R": b"%R~", b"%W": b"%W~", b"%RW": b"~", b"%WR": b"~", b"": b"~"}
+
+
+class Account:
+    """A user with the rights that follow from its rules."""
+
+    __slots__ = ("rights", "user")
+
+    def __init__(self, user: User) -> None:
+        self.user = user
+        self.rights = Rights(user.name, user.rules, user.patterns, user.channels)
+
+    @property
+    def reads_all_keys(self) -> bool:
+        """Tell whether the user may read whatever key there is."""
+        return self.rights.reads_all_keys
+
+    def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
+        """Return why the user may not run a command, or None."""
+        return self.rights.refuse(argv) if self.user.on else USER_GONE
+
+
+class _Stored(msgspec.Struct, array_like=True, frozen=True):
+    salt: bytes
+    users: list[User]
+
+
+_ENCODER: Final = msgspec.msgpack.Encoder()
+_DECODER: Final = Decoder(_Stored)
+
+
+class Users:
+    """All users but `default`."""
+
+    def __init__(self) -> None:
+        self._accounts: dict[bytes, Account] = {}
+        """Sorted by name."""
+        self.salt = b""
+        """What the salts of all passwords are made of; drawn with the first user, never changed."""
+        self.data = b""
+        """All of this as it stands in the state; empty while there has never been a user."""
+
+    def __len__(self) -> int:
+        return len(self._accounts)
+
+    def __iter__(self) -> Iterator[User]:
+        """Yield all users, sorted by name."""
+        return (account.user for account in self._accounts.values())
+
+    def get(self, name: bytes) -> Account | None:
+        """Return the user who has a name now."""
+        return self._accounts.get(name)
+
+    def find(self, name: bytes, born: int) -> Account | None:
+        """Return the user of a command, None for `default`. A deleted user may do nothing."""
+        if name == DEFAULT:
+            return None
+        account = self._accounts.get(name)
+        return account if account is not None and account.user.born == born else Account(User(name, born))
+
+    def may(self, asker: AccountView | None, argv: list[bytes]) -> bool | None:
+        """Tell whether a client may run a command, or None if there is no such command."""
+        if lookup(argv[0]) is None:
+            return None
+        return asker is None or asker.refuse(argv) is None
+
+    def dry_run(self, name: bytes, argv: list[bytes]) -> Reply:
+        """Say whether a user could run a command, in Redis' words."""
+        account = self._accounts.get(name)
+        if account is None and name != DEFAULT:
+            return Refusal(b"ERR User '%b' not found" % shown(name))
+        command = lookup(argv[0])
+        if command is None:
+            return Refusal(b"ERR Command '%b' not found" % shown(argv[0]))
+        if not command.check_arity(len(argv)):
+            return wrong_arity(command.name)
+        return OK if account is None else account.rights.explain(command, argv)
+
+    def load(self, data: bytes) -> None:
+        """Replace everything by what `data` once was. Raises LocalFault when it can't be read."""
+        try:
+            stored = _DECODER.decode(data) if data else _Stored(b"", [])
+        except msgspec.MsgspecError as error:
+            raise LocalFault(f"the users in the state can't be read: {error}") from error
+        self.salt, self.data = stored.salt, data
+        self._accounts = {user.name: Account(user) for user in stored.users}
+
+    def change(
+        self, name: bytes, modifiers: Sequence[bytes], salt: bytes, index: int, level: int = NEWEST
+    ) -> Refusal | None:
+        """Make a user, or change one, by all modifiers or by none; return why not.
+
+        `salt` is what the salts of the hashed passwords were made of; `level` is the feature level.
+        """
+        if name == DEFAULT:
+            return DEFAULT_USER
+        if not is_user_name(name):
+            return BAD_USER_NAME
+        if self.salt not in (b"", salt):
+            return OTHER_SALT
+        account = self._accounts.get(name)
+        if account is None and len(self._accounts) >= USERS_MAX:
+            return TOO_MANY_USERS
+        draft = Draft(User(name, index) if account is None else account.user, level)
+        for modifier in modifiers:
+            problem = draft.modify(modifier)
+            if problem is not None:
+                return bad_modifier(SECRET if modifier[:1] in _SECRETS else modifier, problem)
+        accounts = {**self._accounts, name: Account(draft.user())}
+        accounts = dict(sorted(accounts.items()))
+        data = _encode(salt, accounts)
+        if len(data) > USERS_BYTES_MAX:
+            return USERS_TOO_LARGE
+        self._accounts, self.salt, self.data = accounts, salt, data
+        return None
+
+    def remove(self, names: Sequence[bytes]) -> int | Refusal:
+        """Delete users; return how many of them there were."""
+        if DEFAULT in names:
+            return Refusal(b"ERR The 'default' user cannot be removed")
+        found = [name for name in dict.fromkeys(names) if self._accounts.pop(name, None) is not None]
+        if found:
+            self.data = _encode(self.salt, self._accounts)
+        return len(found)
+
+
+def _encode(salt: bytes, accounts: dict[bytes, Account]) -> bytes:
+    # Without channels as members write it that know none.
+    users = [msgspec.structs.astuple(account.user) for account in accounts.values()]
+    return _ENCODER.encode((salt, [user if user[-1] else user[:-1] for user in users]))
+
+
+class Draft:
+    """A user under change."""
+
+    def __init__(self, user: User, level: int = NEWEST) -> None:
+        """`level` is the feature level: rights are to what all members know."""
+        self._level = level
+        self._name, self._born = user.name, user.born
+        self._on, self._nopass = user.on, user.nopass
+        self._passwords, self._rules, self._patterns = [*user.passwords], [*user.rules], [*user.patterns]
+        self._channels = [*user.channels]
+
+    def user(self) -> User:
+        """Return what has come of it."""
+        lists = tuple(self._passwords), tuple(self._rules), tuple(self._patterns), tuple(self._channels)
+        return User(self._name, self._born, self._on, self._nopass, *lists)
+
+    def modify(self, modifier: bytes) -> bytes | None:
+        """Do what one word of ACL SETUSER says, or return what is wrong with it, in Redis' words."""
+        sign = modifier[:1]
+        if sign in (b"+", b"-"):
+            return self._command(sign, modifier[1:].lower())
+        if sign in (b"~", b"%"):
+            return self._pattern(modifier)
+        if sign in (b"#", b"!"):
+            return self._password(sign, modifier[1:])
+        if sign == b"(":
+            return b"Selectors are not supported"
+        if is_void(modifier):
+            return None
+        if sign == b"&":
+            return self._channel(modifier[1:])
+        match modifier.lower():
+            case b"on":
+                self._on = True
+            case b"off":
+                self._on = False
+            case b"nopass":
+                self._nopass, self._passwords = True, []
+            case b"resetpass":
+                self._nopass, self._passwords = False, []
+            case b"allkeys":
+                return self._pattern(b"~*")
+            case b"resetkeys":
+                self._patterns = []
+            case b"allchannels":
+                return self._channel(b"*")
+            case b"resetchannels":
+                self._channels = []
+            case b"allcommands":
+                self._rules = [b"+@all"]
+            case b"nocommands":
+                self._rules = []
+            case b"reset":
+                self._on = self._nopass = False
+                self._passwords, self._rules, self._patterns, self._channels = [], [], [], []
+            case _:
+                return b"Syntax error"
+        return None
+
+    def _command(self, sign: bytes, name: bytes) -> bytes | None:
+        if name == b"@all":
+            self._rules = [b"+@all"] if sign == b"+" else []
+            return None
+        if not is_known(name, self._level):
+            other = goes_with(name)
+            hint = b"" if other is None else b"; the right to it goes with %b" % other
+            return b"Unknown command or category name in ACL" + hint
+        # What was said of it before has no effect any more, nor what was said of its subcommands.
+        self._rules = [
+            rule for rule in self._rules if rule[1:] != name and not rule[1:].startswith(name + b"|")
+        ]
+        self._rules.append(sign + name)
+        return None
+
+    def _pattern(self, modifier: bytes) -> bytes | None:
+        kind, tilde, glob = modifier.partition(b"~")
+        prefix = _KEY_KINDS.get(kind.upper())
+        if prefix is None or not tilde:
+            return b"Syntax error"
+        pattern = prefix + glob
+        for place, kept in enumerate(self._patterns):
+            if split_pattern(kept)[1] == glob:
+                # To read and to write the same keys is to do both, also by one command.
+                self._patterns[place] = kept if kept in (pattern, b"~" + glob) else b"~" + glob
+                return None
+        if b"~*" in self._patterns:
+            return (
+                b"Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not "
+                b"have any effect. Try 'resetkeys' to start with an empty list of patterns"
+            )
+        if len(glob) > PATTERN_BYTES_MAX:
+            return b"A pattern has at most %d bytes" % PATTERN_BYTES_MAX
+        if pattern == b"~*":
+            self._patterns = []
+        elif len(self._patterns) >= USER_PATTERNS_MAX:
+            return b"A user has at most %d patterns" % USER_PATTERNS_MAX
+        self._patterns.append(pattern)
+        return None
+
+    def _channel(self, glob: bytes) -> bytes | None:
+        if self._level < TYPES or glob in self._channels:
+            return None  # members that know no channels take no notice
+        if b"*" in self._channels:
+            return (
+                b"Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not "
+                b"have any effect. Try 'resetchannels' to start with an empty list of channels"
+            )
+        if len(glob) > PATTERN_BYTES_MAX:
+            return b"A pattern has at most %d bytes" % PATTERN_BYTES_MAX
+        if glob == b"*":
+            self._channels = []
+        elif len(self._channels) >= USER_PATTERNS_MAX:
+            return b"A user has at most %d patterns" % USER_PATTERNS_MAX
+        self._channels.append(glob)
+        return None
+
+    def _password(self, sign: bytes, kept: bytes) -> bytes | None:
+        if not is_hash(kept):
+            return b"Syntax error"
+        if sign == b"!":
+            if kept not in self._passwords:
+                return b"The password you are trying to remove from the user does not exist"
+            self._passwords.remove(kept)
+            return None
+        self._nopass = False
+        if kept not in self._passwords:
+            if len(self._passwords) >= USER_PASSWORDS_MAX:
+                return b"A user has at most %d passwords" % USER_PASSWORDS_MAX
+            self._passwords.append(kept)
+        return None
+
+
+def is_user_name(name: bytes) -> bool:
+    """Tell whether a user can be called so: names stand in lines between blanks."""
+    return 0 < len(name) <= USER_NAME_BYTES_MAX and min(name) > 32 and max(name) < 127
+
+
+def is_void(modifier: bytes) -> bool:
+    """Tell whether a word of ACL SETUSER says nothing here: Redis has some in the lines of ACL LIST."""
+    return modifier.lower() in _VOID
+
+
+def is_hash(text: bytes) -> bool:
+    """Tell whether this is a password in the form in which it is kept."""
+    kind, _, rest = text.partition(b":")
+    salt, colon, digest = rest[:32], rest[32:33], rest[33:]
+    return len(text) == _HASH_BYTES and (kind, colon) == (b"scrypt", b":") and _HEX.issuperset(salt + digest)

@@ -1,0 +1,579 @@
+"""Running argument vectors against a keyspace: one, a batch with its local slots, a transaction.
+
+Whatever a payload of a known version holds, each command of it gets a reply, and a command that can't run
+changes nothing. An exception is a bug or a lack of memory: that of a read becomes an error reply here, that
+of a command in the log is left to the caller (rule S9).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, TypeAlias
+
+from balsadb.errors import LocalFault
+from balsadb.kv.apply.notifications import run_telling, tell_misses
+from balsadb.kv.commands import acl, memory, scripting
+from balsadb.kv.commands.databases import select
+from balsadb.kv.commands.key_scans import keys
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ahead
+from balsadb.kv.commands.sessions import Attempt
+from balsadb.kv.commands.spec import Command, Handler, Kind
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
+from balsadb.kv.protocol.batch_types import Asker, SelectedAsker
+from balsadb.kv.protocol.errors import (
+    BAD_TRANSACTION,
+    NOT_A_READ,
+    NOT_IN_SCRIPT,
+    NOT_IN_TRANSACTION,
+    NOT_LOGGED,
+    NOT_ONCE,
+    OVER_BUDGET,
+    READ_FAILED,
+    READ_ONLY_SCRIPT,
+    REPLY_TOO_LONG,
+    REPLY_WITHHELD,
+    TOO_MUCH,
+    TRANSACTION_TOO_LARGE,
+    UNKNOWN_IN_SCRIPT,
+    USES_NOT_COUNTED,
+    WRONG_ARITY_IN_SCRIPT,
+    Refused,
+    skipped,
+    undone,
+    unknown_command,
+    wrong_arity,
+)
+from balsadb.kv.protocol.event_classes import MISS
+from balsadb.kv.protocol.features import ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, READS_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Blocked, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
+from balsadb.kv.state.faults import ALL_COMMANDS, Fault
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.session_record import ONCE_WORDS, CommandRecord, checksum_of
+from balsadb.kv.state.user import AccountView
+from balsadb.kv.store.databases import DATABASES
+
+_Runner: TypeAlias = tuple[Handler, int, int]
+"""A handler with the least and the greatest number of words that it takes."""
+
+_ONCE: Final = COMMANDS[b"ONCE"]
+_OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
+_STATUS: Final = Status
+_TYPES: Final = TYPES
+_SCRIPTING: Final = b"scripting"
+_ANY_COUNT: Final = 2**61
+"""Small enough for compiled code to compare it without making an object."""
+_HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
+"""How many words the header of a transaction has, without the keys that are watched."""
+_EXHAUSTED: Final = CHANGE_BYTES_MAX + 1
+"""Value of `Keyspace.spent` from the first command on that found the entry's budget used up."""
+
+
+def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
+    """Return the ways to run commands, by their names in upper and in lower case.
+
+    With `unlogged` those that must not be in the log are among them.
+    """
+    found: dict[bytes, _Runner] = {}
+    for command in COMMANDS.values():
+        if command.kind in kinds and command.handler is not None and (unlogged or not command.unlogged):
+            most = command.arity if command.arity > 0 else _ANY_COUNT
+            runner = (command.handler, abs(command.arity), most)
+            found[command.name] = found[command.name.lower()] = runner
+    return found
+
+
+def _flags(name: bytes) -> tuple[bytes, ...]:
+    command = lookup(name)
+    return () if command is None else command.flags
+
+
+def _of_nodes(handler: Handler) -> Handler:
+    """Let nodes alone run what they put into the log by themselves: no user has a right to it."""
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        return handler(space, argv) if space.asker is None else unknown_command(argv)
+
+    return run
+
+
+LOGGED: Final = _runners(Kind.READ, Kind.WRITE, unlogged=False)
+"""What may run from the log."""
+READS: Final = _runners(Kind.READ, unlogged=True)
+"""What may run between entries."""
+INSIDE: Final = {name: runner for name, runner in LOGGED.items() if b"no_multi" not in _flags(name)}
+"""What may run in a transaction and in a ONCE."""
+_TRANSACTED: Final = {**INSIDE, b"SELECT": (select, 2, 2), b"select": (select, 2, 2)}
+"""What may run in a transaction. Outside of one the node that has the connection takes SELECT."""
+for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
+    _arity = COMMANDS[_name].arity
+    _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
+# For scripts: clients can't queue these.
+
+for _name in INSIDE:
+    if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
+        scripting.DIRECT[_name] = COMMANDS[_name.upper()]
+
+LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
+READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
+LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
+LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
+# In these two alone and not in the table, so no client can send them, in a transaction or a ONCE either.
+
+
+def run_batch(
+    space: Keyspace,
+    commands: list[list[bytes]],
+    reads: Sequence[tuple[int, list[bytes]]],
+    askers: Sequence[Asker] = (),
+) -> list[Reply]:
+    """Run the commands of one entry, and between them the reads that ride along (rule P6).
+
+    Each transaction gives one reply. A read stands before the command whose position it names, or after the
+    transaction that this command is a part of.
+    """
+    space.spent = space.read_bytes = 0
+    replies: list[Reply] = []
+    position = 0
+    observed = space.observed
+    observed.reading, stopwatch = False, observed.stopwatch
+    if stopwatch is not None:
+        stopwatch.begin()
+    for slot, argv in reads:
+        position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
+        observed.reading = True
+        try:
+            reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
+        except Exception as error:
+            reply = read_failed(space, argv, error)
+        space.read_bytes += len(reply) if type(reply) is bytes else reply_bytes(reply)
+        replies.append(reply)
+        observed.reading = False
+        if stopwatch is not None:
+            stopwatch.lap(argv)
+    _run_for(askers, space, commands, position, len(commands), replies)
+    observed.reading = True
+    return replies
+
+
+def _run_for(
+    askers: Sequence[Asker],
+    space: Keyspace,
+    commands: list[list[bytes]],
+    position: int,
+    stop: int,
+    replies: list[Reply],
+) -> int:
+    """Run commands as `_run` does, each with the rights that its user has by now (rule S7)."""
+    for asker in askers:
+        position = _run(space, commands, position, min(asker.start, stop), replies)
+        end = min(asker.start + asker.count, stop)
+        if position >= end:
+            continue
+        account = space.users.find(asker.user, asker.born)
+        if isinstance(asker, SelectedAsker) and asker.database:
+            space.select(min(asker.database, DATABASES - 1))
+        space.asker, space.sessions.asker = account, b"" if account is None else asker.user
+        while position < end:
+            argv, space.position = commands[position], position
+            # Of a transaction each command is looked at when it runs, and how it ends is no command.
+            checked = (
+                account is not None and not (argv and argv[0] in _HEADERS) and not _skips(space, position)
+            )
+            refusal = account.refuse(argv) if account is not None and checked else None
+            if refusal is None:
+                start, position = position, _run(space, commands, position, position + 1, replies)
+                if account is not None and type(replies[-1]) is not Status:
+                    replies[-1] = _repeated(account, commands[start:position], replies[-1])
+            else:
+                replies.append(refusal)
+                position += 1
+        space.asker, space.sessions.asker = None, b""
+        if space.database:
+            space.select(0)
+    return _run(space, commands, position, stop, replies)
+
+
+def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
+    """Return the reply to a command, without what its session has kept since the user had more rights."""
+    name = commands[0][0] if commands[0] else b""
+    if name == ONCE_EXEC and isinstance(reply, list):
+        return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
+    once = len(name) == len(ONCE) and name.upper() == ONCE
+    return _withhold(account, commands[0][ONCE_WORDS:], reply) if once else reply
+
+
+def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
+    if isinstance(reply, Status | Refusal) or account.refuse(argv) is None:
+        return reply
+    return REPLY_WITHHELD
+
+
+def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
+    """Run the commands from `position` to before `stop`; return where to go on."""
+    stopwatch, skipping = space.observed.stopwatch, len(space.skips) > 0
+    while position < stop:
+        argv, space.position = commands[position], position
+        runner = LOGGED.get(argv[0]) if argv else None
+        if skipping and _skips(space, position):
+            reply, position = _skip(space, commands, position)
+        elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
+            try:
+                reply = run_telling(runner[0], space, argv) if space.events else runner[0](space, argv)
+            except Refused as refused:
+                reply = refused.refusal
+            if reply is _OVER_BUDGET:
+                # What follows must not overtake a refused command, so it is refused too (rule S5).
+                space.spent = _EXHAUSTED
+        elif argv and argv[0] in _HEADERS:
+            count = _count(argv, len(commands) - position - 1)
+            run = _run_transaction if argv[0] == EXEC else _run_transaction_once
+            reply = run(space, commands, position, count)
+            position += len(commands) if count is None else count
+            space.position = position  # a read that follows has seen all of the transaction
+        elif space.spent > CHANGE_BYTES_MAX:
+            reply = OVER_BUDGET
+        else:
+            reply = _run_oddly_written(space, argv)
+        if type(reply) is not _STATUS:
+            # rule S5: a few bytes of log can ask for gigabytes of replies, on every replica.
+            space.spent += _size(space, reply)
+        replies.append(reply)
+        position += 1
+        if stopwatch is not None:
+            before, stopwatch.last = stopwatch.last, stopwatch.clock()
+            if stopwatch.last - before >= stopwatch.limit_ns:
+                stopwatch.note(argv, stopwatch.last - before)
+    return position
+
+
+def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run a command whose name is in mixed case, or refuse one that does not fit the table."""
+    command = _fitting(argv)
+    if isinstance(command, Refusal):
+        return command
+    if command.handler is None or command.unlogged:
+        return NOT_LOGGED
+    reply = _call(command.handler, space, argv)
+    if reply is OVER_BUDGET:
+        space.spent = _EXHAUSTED
+    return reply
+
+
+def _call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
+    try:
+        return run_telling(handler, space, argv) if space.events else handler(space, argv)
+    except Refused as refused:
+        return refused.refusal
+
+
+def _fitting(argv: list[bytes]) -> Command | Refusal:
+    """Return the command of an argument vector, or the refusal when there is none or its arity is wrong."""
+    command = lookup(argv[0]) if argv else None
+    if command is None:
+        return unknown_command(argv)
+    return command if command.check_arity(len(argv)) else wrong_arity(command.name)
+
+
+# ---------------------------------------------------------------- commands that raise
+
+
+def _skips(space: Keyspace, position: int) -> int:
+    """Return how many verdicts are about the command at a position."""
+    return space.skips.count(position) + space.skips.count(ALL_COMMANDS) if space.skips else 0
+
+
+def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
+    """Refuse a command or a transaction as a verdict says; also return the position of its last command.
+
+    Its session notes the error, or another copy could run although the client was told that nothing was done
+    (rule S2). A second verdict means that even this has raised.
+    """
+    argv, last = commands[position], position
+    refusal = undone(space.index) if position in space.skips else skipped(space.index)
+    note: CommandRecord | None = None
+    if argv and argv[0] in _HEADERS:
+        count = _count(argv, len(commands) - position - 1)
+        last += len(commands) if count is None else count
+        if argv[0] == ONCE_EXEC and count is not None:
+            note = CommandRecord(checksum_of(commands[position + 1 : last + 1]))
+    elif len(argv) > ONCE_WORDS and lookup(argv[0]) is _ONCE:
+        note = CommandRecord(checksum_of(argv[ONCE_WORDS:]))
+    reply: Reply = refusal
+    if note is not None and _skips(space, position) == 1:
+        attempt = Attempt(note)
+        reply = attempt.begin(space, argv)
+        if attempt.admitted:
+            reply = attempt.end(space, refusal)
+    space.position = last
+    return reply, last
+
+
+def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
+    """Answer a read that has raised. It has changed nothing and ran on this node alone."""
+    if isinstance(error, LocalFault):
+        raise error
+    space.recover()
+    space.observed.failed_reads.append(Fault(0, 0, name_of(argv), error))
+    return READ_FAILED
+
+
+def name_of(argv: list[bytes]) -> str:
+    """Return what the log calls a command: its name in the table, and never a client's own words."""
+    word = argv[0] if argv else b""
+    command = lookup(word)
+    if word == ASKED or (command is _ONCE and len(argv) > ONCE_WORDS):
+        return name_of(argv[ASKED_WORDS if word == ASKED else ONCE_WORDS :])
+    if command is not None:
+        return command.name.decode()
+    return "EXEC" if word in _HEADERS else word.decode() if word in LOGGED else "unknown"
+
+
+# ---------------------------------------------------------------- transactions
+
+
+def _count(header: list[bytes], available: int) -> int | None:
+    """Return how many commands a transaction's header announces, or None for nonsense.
+
+    Behind the count stand the keys that the client watches, each with its version when it did (rule S7).
+    """
+    words = _HEADERS[header[0]]
+    fits = len(header) >= words and (len(header) - words) % 2 == 0
+    count = integer(header[words - 1]) if fits else None
+    return count if count is not None and 0 <= count <= available else None
+
+
+def _run_transaction(
+    space: Keyspace, commands: Sequence[list[bytes]], position: int, count: int | None
+) -> Reply:
+    """Run the transaction whose header is at `position`. All its changes are made, or none.
+
+    As in Redis, a command that fails does not stop the others. Refused as a whole, without any change, is one
+    that is malformed, whose answer would be too long, or that the entry has no room for (rule S5).
+    """
+    if count is None:
+        return BAD_TRANSACTION  # together with everything behind it, since its end is unknown
+    if space.spent > CHANGE_BYTES_MAX:
+        return OVER_BUDGET
+    watched = commands[position][_HEADERS[commands[position][0]] :]
+    if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
+        return NullArray()
+    try:
+        return _run_queued(space, space.begin(), commands, position + 1, position + 1 + count)
+    finally:
+        space.end()
+
+
+def _run_queued(
+    space: Keyspace, inner: Keyspace, commands: Sequence[list[bytes]], start: int, stop: int
+) -> Reply:
+    """Run the commands of a transaction that has begun, and commit it if it fits."""
+    replies: list[Reply] = []
+    size, stopwatch = 0, space.observed.stopwatch
+    for inner.position in range(start, stop):
+        reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
+        if isinstance(reply, Blocked):
+            reply = reply.otherwise  # nothing waits inside of a transaction
+        if reply is OVER_BUDGET:
+            space.spent = _EXHAUSTED  # the work was done, though in vain
+            return TRANSACTION_TOO_LARGE
+        size += _size(space, reply)
+        if size > REPLY_BYTES_MAX:
+            space.spent += inner.spent
+            return REPLY_TOO_LONG
+        replies.append(reply)
+        if stopwatch is not None:
+            stopwatch.lap(commands[inner.position])
+    space.spent += inner.spent
+    if space.spent > CHANGE_BYTES_MAX:
+        return OVER_BUDGET
+    space.commit()
+    return replies
+
+
+def _run_transaction_once(
+    space: Keyspace, commands: Sequence[list[bytes]], position: int, count: int | None
+) -> Reply:
+    """Run the transaction whose header is at `position` exactly once in its session (rule S2)."""
+    if count is None:
+        return BAD_TRANSACTION
+    if space.spent > CHANGE_BYTES_MAX:
+        return OVER_BUDGET
+    words = commands[position + 1 : position + 1 + count]
+    attempt = Attempt(CommandRecord(checksum_of(words)))
+    reply = attempt.begin(space, commands[position])
+    if not attempt.admitted:
+        return reply
+    return attempt.end(space, _run_transaction(space, commands, position, count))
+
+
+def run_inside(space: Keyspace, argv: list[bytes], refusal: Refusal) -> Reply:
+    """Run one command of a transaction or of a ONCE, or refuse what must not stand there."""
+    runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
+    if space.level < TYPES:
+        # Older members look at what is in a ONCE only here, so what they don't know may be in the log.
+        runners = INSIDE
+        command = lookup(argv[0]) if argv else None
+        if command is not None and command.level >= TYPES:
+            return unknown_command(argv)
+    if space.asker is not None and (denied := space.asker.refuse(argv)) is not None:
+        return denied
+    if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
+        return denied
+    runner = runners.get(argv[0]) if argv else None
+    if runner is not None and runner[1] <= len(argv) <= runner[2]:
+        return _call(runner[0], space, argv)
+    handler = _find_inside(runners, argv, refusal)
+    return handler if isinstance(handler, Refusal) else _call(handler, space, argv)
+
+
+def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> Refusal | None:
+    """Return why a script may not run a command, or None."""
+    command = lookup(argv[0])
+    if command is None or command.level == UNSHARED:
+        return UNKNOWN_IN_SCRIPT
+    if not command.check_arity(len(argv)):
+        return WRONG_ARITY_IN_SCRIPT
+    if b"noscript" in command.flags and not command.waits:
+        return NOT_IN_SCRIPT
+    if space.scripting == scripting.READS and command.kind is Kind.WRITE:
+        return READ_ONLY_SCRIPT
+    if space.observed.tracking and command.kind is Kind.READ:
+        places = key_places(command.specs, argv)
+        space.observed.reads += [(space.position, argv[place]) for place in places]
+    return None
+
+
+def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
+    """Tell whether commands run a script that may take long."""
+    for argv in commands:
+        if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
+            continue  # nearly always
+        command = lookup(argv[0]) if argv else None
+        if command is _ONCE and len(argv) > ONCE_WORDS:
+            argv = argv[ONCE_WORDS:]
+            command = lookup(argv[0])
+        if command is not None and command.group == _SCRIPTING and scripting.takes_long(space, command, argv):
+            return True
+    return False
+
+
+def refuse_once(argv: list[bytes]) -> Refusal | None:
+    """Return why a ONCE can't run a command whatever the state is, or None."""
+    found = _find_inside(INSIDE, argv, NOT_ONCE)
+    return found if isinstance(found, Refusal) else None
+
+
+def _find_inside(runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: Refusal) -> Handler | Refusal:
+    command = _fitting(argv)
+    if isinstance(command, Refusal):
+        return command
+    # What one node alone knows must not get into the log (rule S4), and nothing nests.
+    runner = runners.get(command.name)
+    return refusal if runner is None else runner[0]
+
+
+def _size(space: Keyspace, reply: Reply) -> int:
+    """Return what a reply counts for in an entry or a transaction (rule S5)."""
+    if isinstance(reply, bytes):
+        return len(reply)
+    if space.level < _TYPES:  # older members count no deeper
+        return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
+    if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
+        return 0
+    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply)  # short items take memory, too
+
+
+# ----------------------------------------------------------------------- reads
+
+
+def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run one command that changes nothing."""
+    if space.events & MISS and argv:
+        tell_misses(space, argv)
+    runner = READS.get(argv[0]) if argv else None
+    if runner is not None and runner[1] <= len(argv) <= runner[2]:
+        return _call(runner[0], space, argv)
+    command = _fitting(argv)
+    if isinstance(command, Refusal):
+        return command
+    if command.kind is not Kind.READ or command.handler is None:
+        return NOT_A_READ
+    return _call(command.handler, space, argv)
+
+
+def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
+    """ACL.AS name born database command [argument ...]: read with the rights of now (rule S7)."""
+    account = space.users.find(argv[1], int(argv[2]))
+    command = argv[ASKED_WORDS:]
+    refusal = None if account is None else account.refuse(command)
+    if refusal is not None:
+        return refusal
+    space.select(int(argv[3]))
+    space.asker = account  # of a script each command is looked at when it runs
+    reply = run_read(space, command)
+    space.asker = None
+    space.select(0)
+    return reply
+
+
+def _drawing(handler: Handler) -> Handler:
+    """Let a read between entries draw something else each time."""
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        space.draws += 1
+        space.luck = space.draws
+        try:
+            return handler(space, argv)
+        finally:
+            space.luck = 0
+
+    return run
+
+
+def _without_uses(handler: Handler) -> Handler:
+    """Let OBJECT FREQ say why it has nothing to tell, as `redis-cli --hotkeys` expects.
+
+    In the log it returns 0: a session may keep that, and members of other versions must keep the same.
+    """
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        reply = handler(space, argv)
+        return USES_NOT_COUNTED if reply == 0 and argv[1].upper() == b"FREQ" else reply
+
+    return run
+
+
+READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
+READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
+for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
+    if _name in READS:
+        _handler, _least, _most = READS[_name]
+        READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
+READS[ASKED] = _read_as, ASKED_WORDS + 1, _ANY_COUNT
+
+
+def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
+    """Run a transaction that changes nothing."""
+    replies: list[Reply] = []
+    size, stopwatch = 0, space.observed.stopwatch
+    for argv in commands:
+        command = lookup(argv[0]) if argv else None
+        refused = command is not None and (command.unlogged or b"no_multi" in command.flags)
+        try:
+            reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
+        except Exception as error:
+            return read_failed(space, argv, error)
+        if isinstance(reply, Blocked):
+            reply = reply.otherwise
+        size += _size(space, reply)
+        if size > REPLY_BYTES_MAX:
+            return REPLY_TOO_LONG
+        replies.append(reply)
+        if stopwatch is not None:
+            stopwatch.lap(argv)
+    return replies

@@ -1,0 +1,94 @@
+"""Removes the keys, and the fields of hashes, whose hints are due (rules S5, S6)."""
+
+from __future__ import annotations
+
+from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.side_effects import UNOWNED
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.expiry_index import make_hint, split_hint
+from balsadb.kv.store.key_encoding import generation_of
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.types.hashes import Hash, has_deadlines
+
+
+class ExpiringKeys:
+    """The keys as a part of the state that has deadlines."""
+
+    def __init__(self, store: DeltaStore, space: Keyspace) -> None:
+        self._store = store
+        self._space = space
+
+    def next_deadline_ms(self) -> int | None:
+        """Return the smallest deadline, or an earlier moment; None when no key has one."""
+        return self._store.deadlines.next_ms
+
+    def expire(self, index: int, now_ms: int, limit: int) -> int:
+        """Look at up to `limit` hints that are due, and remove the keys that are; return how many hints.
+
+        Hints and not keys are counted: a thousand looks are the work that an entry may do.
+        """
+        store = self._store
+        next_ms = store.deadlines.next_ms
+        if next_ms is None or next_ms > now_ms:
+            return 0
+        due = store.deadlines.due(now_ms, limit)
+        for hint in due:
+            deadline, names = split_hint(hint)
+            for name in names:
+                self._look(name, deadline, now_ms)
+            store.hint(hint, False)
+        return len(due)
+
+    def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
+        """Look at a record whose hint is due, in whatever database it is."""
+        space, cell = self._space, self._store.peek(name)
+        database = space.databases.find(generation_of(name))
+        if cell is not None and database is not None:
+            space.select(database)
+            header = cell.record()
+            if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(header[0], Collection):
+                self._look_at_fields(name, now_ms)
+            space.select(0)
+
+    def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
+        """Remove a key if it is due, and tell whether it was. The hint of one that was put off moves."""
+        space, own_ms = self._space, deadline_of(record)
+        is_later = own_ms > deadline_ms and space.level >= TYPES
+        if own_ms == deadline_ms or (is_later and own_ms <= now_ms):
+            space.remove(name, record)
+            space.observed.expired += 1
+            space.notify(EXPIRED, b"expired", space.key(name))
+            return True
+        if is_later:
+            self._store.hint(make_hint(own_ms, name), True)
+        return False
+
+    def _look_at_fields(self, name: bytes, now_ms: int) -> None:
+        value = self._store.value(name)
+        if isinstance(value, Collection) and has_deadlines(value):
+            next_ms = Hash(self._space, value).next_deadline
+            if next_ms > now_ms:
+                self._store.hint(make_hint(next_ms, name), True)
+            elif next_ms:
+                self._expire_fields(name, now_ms)
+
+    def _expire_fields(self, name: bytes, now_ms: int) -> None:
+        space = self._space
+        collection = space.own_page(name)
+        assert isinstance(collection, Collection)
+        space.observed.note(name, UNOWNED)
+        space.effects.append((space.database, space.key(name), collection.kind))
+        fields = collection.count
+        then = Hash(space, collection).take_due(now_ms, FIELDS_EXPIRED_MAX)
+        if collection.count < fields:
+            space.notify(HASH, b"hexpired", space.key(name))
+        record = self._store.get(name)
+        if record is not None and not collection.count:
+            space.remove(name, record)
+            space.notify(GENERIC, b"del", space.key(name))
+        elif then:
+            self._store.hint(make_hint(max(then, now_ms + 1), name), True)

@@ -1,0 +1,654 @@
+"""The replicated state machine: entries in log order in, replies out.
+
+`apply_*` is a function of (state, entry) and of nothing else: no clock, no randomness, no setting of a node,
+no order of an unordered set (rule S4). Two machines that applied the same entries hold the same state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain, repeat, takewhile
+from typing import Final
+
+from balsadb.errors import InvariantError, LocalFault
+from balsadb.kv.apply import active_expiry
+from balsadb.kv.apply.acl import Users
+from balsadb.kv.apply.blocking import ANY_KIND, Awaited
+from balsadb.kv.apply.execution import (
+    READS,
+    name_of,
+    read_failed,
+    run_batch,
+    run_inside,
+    run_read,
+    run_read_transaction,
+    takes_long,
+)
+from balsadb.kv.apply.expiring_keys import ExpiringKeys
+from balsadb.kv.apply.prefetch import Needs, cold_names
+from balsadb.kv.commands.key_scans import place
+from balsadb.kv.protocol.batch import decode_batch
+from balsadb.kv.protocol.batch_types import AskedBatch, Asker, Batch, SelectedBatch
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state import checksum
+from balsadb.kv.state.change_feed import Change, History
+from balsadb.kv.state.digests import Digests, hash_state
+from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.state.side_effects import Observed
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.census import Share, count_types
+from balsadb.kv.store.checkpoint import Base, Checkpoint
+from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.existence_filter import Presence
+from balsadb.kv.store.expiry_index import split_hint
+from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_prefix, unquoted
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.metadata import Bookkeeping, version_of
+from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
+from balsadb.kv.store.records import Record
+
+_READS: Final = READS  # an imported name is looked up each time, compiled or not
+_ROBUST: Final = ROBUST
+
+_END_OF_ENTRY: Final = 2**32
+"""A position behind every command of an entry."""
+ALL_SERVED: Final = 2**62
+"""All clients that wait for a stream can read its new entries."""
+CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
+"""Memory for records that are also on disk. A node's own matter: no reply depends on it."""
+
+
+@dataclass
+class Origin:
+    """How far the batches of one node have run (rule P2)."""
+
+    boot: int = 0
+    """The newest boot of the node of which a batch ran."""
+    last: int = 0
+    """Sequence of the last batch that ran, within that boot."""
+
+
+class Outcome:
+    """What became of one payload."""
+
+    __slots__ = ("boot", "node", "ran", "replies", "sequence")
+
+    def __init__(self, node: int, boot: int, sequence: int, ran: bool, replies: list[Reply]) -> None:
+        self.node = node
+        """Its origin; 0 when the payload was malformed."""
+        self.boot = boot
+        self.sequence = sequence
+        self.ran = ran
+        """False when it was skipped without effect: a duplicate, out of order, malformed, of a non-member."""
+        self.replies = replies
+        """One for each command, transaction and local slot, in order; empty when it did not run."""
+
+
+_MALFORMED: Final = Outcome(0, 0, 0, False, [])
+
+
+def load_sessions(base: Base, bookkeeping: Bookkeeping) -> Sessions:
+    """Read the sessions that a base and its bookkeeping hold; may run in a worker thread."""
+    by_user = bookkeeping.level >= TYPES
+    return Sessions.load(base.sessions(), bookkeeping.log_time_ms, bookkeeping.term_time_ms, by_user)
+
+
+def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, tuple[object, ...]]]:
+    for name, record in records:
+        yield unquoted(name), _plain(record)
+
+
+def _plain(record: Record) -> tuple[object, ...]:
+    """Return a record as its digest is made."""
+    return (record[0].encode(), *record[1:], True) if isinstance(record[0], Page) else record
+
+
+class StateMachine:
+    """All replicated state, and the only ways to change it."""
+
+    def __init__(
+        self,
+        members: Iterable[int],
+        base: Base | None = None,
+        bookkeeping: Bookkeeping | None = None,
+        cache_bytes_max: int = CACHE_BYTES_MAX,
+        presence: Presence | None = None,
+    ) -> None:
+        """Begin with what `base` and `bookkeeping` hold, or empty.
+
+        `members` are the initial members of the cluster (rule P5); what the bookkeeping says of them wins.
+        `cache_bytes_max` and `presence`: see `DeltaStore`.
+        """
+        self.applied_index = 0
+        """Log index of the last entry applied; 0 before the first."""
+        self.applied_term = 0
+        """Term of that entry."""
+        self.log_time_ms = 0
+        """The database's clock: the greatest time stamp of any entry applied; never decreases."""
+        self.origins: dict[int, Origin] = {}
+        """By node id; a node without a row has had no batch run."""
+        self.members: frozenset[int] = frozenset(members)
+        """Voters and learners of the configuration in force."""
+        self.configuration = b""
+        """That configuration as its entry carried it; empty before the first MEMBERSHIP entry."""
+        self.appliers = b""
+        """Who may apply entries, as the newest entry about that carried it (`replica.appliers`)."""
+        self.checksum = 0
+        """Of the effects of all entries since feature level 4 (rule S10)."""
+        self._expiry_paused_ms = 0
+        self._records_seen = 0
+        self.alarms = 0
+        """Malformed payloads met. Not part of the state: it counts what this process saw."""
+        self.store = DeltaStore(MemoryBase() if base is None else base, 0, cache_bytes_max, presence)
+        """The keys."""
+        self.sessions = Sessions()
+        self._digests = Digests()
+        self._space = Keyspace(self.store, self._digests, self.sessions)
+        self._expiring: tuple[active_expiry.Expiring, ...] = (
+            self.sessions,
+            ExpiringKeys(self.store, self._space),
+        )
+        """The parts of the state that have deadlines, in the order in which they remove what is due."""
+        self._space.inside = run_inside
+        self._space.history = History()
+        self.users = Users()
+        """By whom clients are let in. A rollback does not take them back."""
+        self._space.users = self._users = self.users
+        self._history = self._space.history
+        self._replayed_index = 0
+        """After a rollback: up to which entry the replay has users and a history of its own."""
+        self._written = self._bookkeeping()
+        """That of the state in the base."""
+        if bookkeeping is not None and base is not None:
+            self.restore(base, bookkeeping)
+
+    def restore(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> None:
+        """Replace all state by what a base and its bookkeeping hold.
+
+        `sessions` are those of the base (`load_sessions`), if the caller has read them before.
+        """
+        self._use_own()
+        self._load(base, bookkeeping, sessions)
+
+    def roll_back(self) -> None:
+        """Go back to the newest written checkpoint, after `EntryFailed`. No other may be waiting."""
+        self._replayed_index = max(self._replayed_index, self.applied_index)
+        self._space.users = self._users = Users()
+        self._space.history = History()
+        self._load(self.store.base, self._written, None)
+        self._end_replay()
+
+    def _end_replay(self) -> None:
+        if self.applied_index >= self._replayed_index:
+            self.users.load(self._users.data)
+            self._use_own()
+
+    def _use_own(self) -> None:
+        self._space.users = self._users = self.users
+        self._space.history, self._replayed_index = self._history, 0
+        self._space.recover()
+
+    def _load(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> None:
+        self._written = bookkeeping
+        self.store.restore(base, bookkeeping.keys)
+        self.appliers, self.checksum = bookkeeping.appliers, bookkeeping.checksum
+        self._expiry_paused_ms = bookkeeping.expiry_paused_ms
+        self.applied_index = bookkeeping.index
+        self.applied_term = bookkeeping.term
+        self.log_time_ms = bookkeeping.log_time_ms
+        self.members = frozenset(bookkeeping.members)
+        self.configuration = bookkeeping.configuration
+        self.origins = {node: Origin(boot, last) for node, boot, last in bookkeeping.origins}
+        self._digests.load(bookkeeping.digests)
+        self._users.load(bookkeeping.users)
+        self._space.level, self._space.ahead_ms = bookkeeping.level, bookkeeping.ahead_ms
+        self._space.scripts.load(bookkeeping.scripts)
+        self._space.libraries = Libraries(bookkeeping.libraries)
+        self._space.index, self._space.position = bookkeeping.index, _END_OF_ENTRY
+        self._space.history.begin(bookkeeping.index)
+        self._space.choose_events(bookkeeping.events)
+        self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)
+        self._space.effects.clear()
+        self.sessions = load_sessions(base, bookkeeping) if sessions is None else sessions
+        self._space.sessions = self.sessions
+        self._space.recover()
+        self._expiring = (self.sessions, *self._expiring[1:])
+        self._pass_time()
+
+    def freeze(self) -> Checkpoint:
+        """Take what changed since the newest checkpoint, and all the rest of the state, into a checkpoint
+        (rule C2)."""
+        checkpoint = self.store.freeze(self._bookkeeping())
+        checkpoint.sessions = self.sessions.freeze()
+        return checkpoint
+
+    def written(self, checkpoint: Checkpoint) -> None:
+        """Note that the base has the oldest checkpoint."""
+        self.store.written(checkpoint)
+        self._written = checkpoint.bookkeeping
+
+    def _bookkeeping(self) -> Bookkeeping:
+        level, databases = self.level, self._space.databases
+        return Bookkeeping(
+            version=version_of(self._users.data, ROBUST if self.appliers else level),
+            index=self.applied_index,
+            term=self.applied_term,
+            log_time_ms=self.log_time_ms,
+            members=tuple(sorted(self.members)),
+            configuration=self.configuration,
+            origins=tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items())),
+            digests=tuple(self._digests.kept.items()),
+            term_time_ms=self.sessions.term_ms,
+            users=self._users.data,
+            level=level,
+            databases=databases.plain() if level else (),
+            births=databases.births if level else 0,
+            ahead_ms=self.ahead_ms,
+            scripts=self._space.scripts.plain(),
+            libraries=self._space.libraries.kept,
+            events=self._space.classes,
+            kinds=tuple(databases.kinds) if level else (),
+            checksum=self.checksum,
+            appliers=self.appliers,
+            expiry_paused_ms=self._expiry_paused_ms,
+        )
+
+    @property
+    def programs(self) -> tuple[int, int, int]:
+        """Return how many scripts, libraries and functions there are."""
+        kept = self._space.libraries.kept
+        return len(self._space.scripts), len(kept), sum(len(one.functions) for one in kept)
+
+    @property
+    def changed_keys(self) -> int:
+        """Keys and sessions that changed since the newest checkpoint."""
+        return self.store.changed_keys + self.sessions.changed
+
+    @property
+    def changed_bytes(self) -> int:
+        """Bytes of keys, values and sessions written since the newest checkpoint."""
+        return self.store.changed_bytes + self.sessions.changed_bytes
+
+    @property
+    def level(self) -> int:
+        """What all members know, as far as they have agreed on it (`kv.protocol.features`)."""
+        return self._space.level
+
+    @property
+    def events(self) -> int:
+        """Classes of events that clients want to hear of (`kv.protocol.event_classes`)."""
+        return self._space.classes
+
+    @property
+    def ahead_ms(self) -> int:
+        """How far log time is ahead of the true time, or, when negative, behind it."""
+        return self._space.ahead_ms
+
+    def __len__(self) -> int:
+        """Return the number of keys in all databases."""
+        return len(self.store) - sum(self._space.databases.pages)
+
+    @property
+    def keys_about(self) -> int:
+        """The same without a look at the disk (`DeltaStore.keys_about`)."""
+        return self.store.keys_about - sum(self._space.databases.pages)
+
+    @property
+    def keys_by_database(self) -> tuple[int, ...]:
+        """The same for each database."""
+        records, databases = self.store.keys_about, self._space.databases
+        return tuple([databases.size(database, records) for database in range(DATABASES)])
+
+    @property
+    def keys_by_type(self) -> dict[str, int]:
+        """The same for each type."""
+        return self._space.databases.by_type(self.store.keys_about)
+
+    def keys(self, database: int = 0) -> Iterator[bytes]:
+        """Yield all keys of a database in their order."""
+        generation = self._space.databases.generations[database]
+        if not generation:
+            for name in takewhile(lambda name: name < NAMED, self.store):
+                yield unquoted(name)
+            return
+        prefix = key_prefix(generation)
+        for name in self.store:
+            if name.startswith(prefix):
+                yield name[len(prefix) :]
+
+    def _all_records(self) -> Iterator[tuple[bytes, Record]]:
+        for item in self.store.sorted_items():
+            self._records_seen += 1
+            yield item
+
+    @property
+    def progress(self) -> tuple[int, int, int]:
+        """Changes with each command of the log, and with each record that one of them takes long to read."""
+        return self.applied_index, self._space.position, self._records_seen + self.store.base_reads
+
+    def count_types(self) -> list[Share]:
+        """Count keys, elements and bytes by database and type, by a look at every record."""
+        return count_types(self._all_records(), self._space.databases)
+
+    # ----------------------------------------------------------------- entries
+
+    def apply_commands(
+        self,
+        index: int,
+        term: int,
+        time_ms: int,
+        payload: bytes,
+        reads: Sequence[tuple[int, list[bytes]]] = (),
+        batch: Batch | None = None,
+        skips: tuple[int, ...] = (),
+    ) -> Outcome:
+        """Apply a COMMANDS entry, whatever its payload holds. The payload's origin gives the decoded `batch`,
+        too.
+
+        `reads` are local slots (rule P6): (position in the flat batch, argument vector), ascending. They run
+        right before the command at their position, or at the end, and change nothing; so they may differ
+        between replicas. `skips` are the positions that verdicts have said to skip (rule S9).
+
+        Raises UnknownFormat when this version can't read the payload, and EntryFailed.
+        """
+        batch = batch or decode_batch(payload)
+        self._advance(index, term, time_ms, skips)
+        try:
+            outcome = self._run(payload, reads, batch)
+        except Exception as error:
+            position = self._space.position
+            command = "" if batch is None else self._name_at(batch.commands, position)
+            raise self._failed(error, position, command) from error
+        self._end(outcome.ran)
+        return outcome
+
+    def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
+        if batch is None:
+            self.alarms += 1  # a deterministic no-op: stopping would stop every replica (rule S4)
+            return _MALFORMED
+        if not self._admit(batch):
+            return Outcome(batch.node, batch.boot, batch.sequence, False, [])
+        self.sessions.newest.enter(payload)
+        askers: Sequence[Asker] = batch.askers if isinstance(batch, (AskedBatch, SelectedBatch)) else ()
+        replies = run_batch(self._space, batch.commands, reads, askers)
+        return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
+
+    def _name_at(self, commands: list[list[bytes]], position: int) -> str:
+        """Name the command that has raised; of a transaction, the one in it."""
+        name = name_of(commands[position]) if position < len(commands) else "unknown"
+        inner = self._space.inner_position
+        if name == "EXEC" and position < inner < len(commands):
+            return f"{name_of(commands[inner])} in EXEC"
+        return name
+
+    def _failed(self, error: Exception, position: int, command: str) -> Exception:
+        """Return what to raise for an exception in the entry under way, which does not count as applied."""
+        if isinstance(error, LocalFault):
+            raise error
+        self.applied_index -= 1
+        return EntryFailed(Fault(self.applied_index + 1, position, command, error))
+
+    def _end(self, ran: bool) -> None:
+        """End an entry: add its effects to the checksum, and make the digest that it has asked for."""
+        space, sessions = self._space, self.sessions
+        try:
+            if space.level >= _ROBUST:
+                # Of the small parts of the state their sizes have to do.
+                programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
+                space.effects.append(
+                    (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
+                )
+                self.checksum = checksum.extend(self.checksum, space.effects)
+            space.effects.clear()
+            if self._digests.wanted:
+                self._digests.fulfil(self.applied_index, self.digest())
+        except Exception as error:
+            raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
+        if self._replayed_index:
+            self._end_replay()
+
+    @property
+    def spent(self) -> int:
+        """Bytes that the newest COMMANDS entry has written, and that its commands and reads have answered."""
+        return self._space.spent + self._space.read_bytes
+
+    def take_steps(self) -> int:
+        """Return what scripts have taken since this was called last."""
+        scripts = self._space.scripts
+        steps, scripts.steps = scripts.steps, 0
+        return steps
+
+    def take_lines(self) -> Sequence[tuple[int, bytes]]:
+        """Return what scripts have logged since this was called last, each with its level."""
+        scripts = self._space.scripts
+        if not scripts.lines:
+            return ()
+        lines, scripts.lines = scripts.lines, []
+        return lines
+
+    def takes_long(self, commands: list[list[bytes]]) -> bool:
+        """Tell whether commands run a script that may take long."""
+        return takes_long(self._space, commands)
+
+    def cold_keys(
+        self,
+        payload: bytes,
+        reads: Sequence[tuple[int, list[bytes]]] = (),
+        batch: Batch | None = None,
+        needs: Needs | None = None,
+    ) -> list[bytes]:
+        """Return the keys that a COMMANDS payload and its local slots look at and that are not in memory, and
+        add them to `needs`."""
+        batch = batch or decode_batch(payload)
+        found: list[bytes] = []
+        done = 0
+        if batch is not None:
+            for asker in batch.askers if isinstance(batch, SelectedBatch) else ():
+                found += cold_names(self._space, batch.commands[done : asker.start], 0, needs)
+                done = asker.start + asker.count
+                found += cold_names(self._space, batch.commands[asker.start : done], asker.database, needs)
+            found += cold_names(self._space, batch.commands[done:], 0, needs)
+        return found + self.cold_keys_of([argv for _, argv in reads], needs)
+
+    def cold_keys_of(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
+        """Return the keys that reads look at and that are not in memory, and add them to `needs`."""
+        return cold_names(self._space, commands, 0, needs)
+
+    @property
+    def next_deadline_ms(self) -> int | None:
+        """When the next thing is due by log time, or a moment before that; None for never (rule S6)."""
+        deadline_ms = active_expiry.next_deadline_ms(self._expiring)
+        return None if deadline_ms is None else max(deadline_ms, self._expiry_paused_ms)
+
+    def cold_deadlines(self, time_ms: int) -> bytes | None:
+        """Return from where on hints must be read from the disk before an entry of a time may run.
+
+        None: all are in memory that it needs (rule R5).
+        """
+        return self.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
+
+    def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
+        """Return from where on how many keys reads look at one after the other, if not all are in memory."""
+        if self.store.complete:
+            return []
+        return [found for argv in commands if (found := place(argv, self._space)) is not None]
+
+    def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
+        """Return the keys that the next `entries` entries up to a time look at as due, and that are not in
+        memory."""
+        store = self.store
+        next_ms = store.deadlines.next_ms
+        if next_ms is None or next_ms > time_ms:
+            return []
+        due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
+        return [name for hint in due for name in split_hint(hint)[1] if not store.has_header(name)]
+
+    @property
+    def observed(self) -> Observed:
+        """What this node's clients want to know of the entries."""
+        return self._space.observed
+
+    def names_of(self, awaited: Awaited) -> list[bytes]:
+        """Return the names of the records for which a command waits."""
+        self._space.select(awaited.database)
+        names = [self._space.name(key) for key in awaited.keys]
+        if awaited.prefix is not None:
+            names.append(followed(self._space.generation, awaited.prefix))
+        self._space.select(0)
+        return names
+
+    def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
+        """Tell whether a record was changed behind a command of the log."""
+        cell = None if is_followed(name) else self.store.peek(name)
+        return cell is not None and (cell.index, cell.position) > revision
+
+    def offer(self, name: bytes) -> tuple[int, int]:
+        """Return what kind of collection a record is, and how many commands that wait for such a one it can
+        serve; 0 for no collection."""
+        if is_followed(name):
+            return ANY_KIND, ALL_SERVED
+        record = self.store.get(name)
+        if record is None or not isinstance(record[0], Collection):
+            return 0, 0
+        kind = record[0].kind
+        return kind, record[0].count if kind in (LIST, SORTED_SET) else ALL_SERVED
+
+    def has_followed(self, index: int) -> bool:
+        """Tell whether `keep_changes` has returned all changes behind an index."""
+        return index >= self._space.history.began
+
+    def keep_changes(self) -> list[Change]:
+        """Keep what the newest entry has changed for clients that follow changes, and return it."""
+        return self._space.history.add(self.applied_index, self.observed, self.store)
+
+    def apply_empty(
+        self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
+    ) -> None:
+        """Apply a NOOP or CLOCK entry. Raises EntryFailed."""
+        self._advance(index, term, time_ms, skips)
+        self.appliers = appliers or self.appliers
+        self._end(False)
+
+    def apply_membership(
+        self,
+        index: int,
+        term: int,
+        time_ms: int,
+        members: tuple[int, ...],
+        removed: tuple[int, ...],
+        payload: bytes,
+        skips: tuple[int, ...] = (),
+    ) -> None:
+        """Apply a MEMBERSHIP entry: `members` vote or learn from here on, `removed` never come back."""
+        self._advance(index, term, time_ms, skips)
+        self.members = frozenset(members)
+        self.configuration = payload
+        for node in removed:
+            self.origins.pop(node, None)  # rule P5
+        self._end(False)
+
+    def _advance(self, index: int, term: int, time_ms: int, skips: tuple[int, ...]) -> None:
+        if index != self.applied_index + 1 or term < self.applied_term:
+            raise InvariantError(
+                f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
+                f"{self.applied_term}"
+            )
+        self.applied_index, self._space.skips = index, skips
+        expires = len(skips) == 0 or EXPIRY not in skips
+        try:
+            if expires and term > self.applied_term:
+                # A new term gives sessions more time (rule S6), but none whose time was over: clients were
+                # told.
+                self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
+            if time_ms > self.log_time_ms:
+                self.log_time_ms = time_ms
+            self.sessions.clock(self.log_time_ms, term > self.applied_term)
+            self.applied_term = term
+            self._space.index, self._space.position = index, 0
+            # The one place where time removes anything: before the entry's own commands, whatever its kind.
+            if not expires:
+                self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
+            elif self.log_time_ms >= self._expiry_paused_ms:
+                active_expiry.expire(self._expiring, index, self.log_time_ms)
+        except Exception as error:
+            raise self._failed(error, EXPIRY, "expiry") from error
+        self.observed.disown()
+        self._pass_time()
+
+    def _pass_time(self) -> None:
+        next_ms = self.store.deadlines.next_ms
+        self._space.pass_time(self.log_time_ms, next_ms is not None and next_ms <= self.log_time_ms)
+
+    def _admit(self, batch: Batch) -> bool:
+        """Note a batch and tell whether to run it: in its origin's order, each once (rule P2)."""
+        if batch.node not in self.members:
+            return False  # rule P5
+        origin = self.origins.get(batch.node)
+        if origin is None:
+            origin = Origin()
+        follows = batch.boot == origin.boot and batch.sequence == origin.last + 1
+        begins = batch.boot > origin.boot and batch.sequence == 1
+        if not (follows or begins):
+            return False
+        origin.boot, origin.last = batch.boot, batch.sequence
+        self.origins[batch.node] = origin
+        return True
+
+    # ------------------------------------------------------------------- reads
+
+    def tell_time(self, clock_ms: int) -> None:
+        """Let the reads that follow subtract the leader's clock from deadlines (rule S6).
+
+        It decides nothing but what TTL answers: a key is there or not by log time alone.
+        """
+        self._space.now_ms = max(clock_ms, self.log_time_ms)
+
+    def read(self, argv: list[bytes]) -> Reply:
+        """Answer a READ command from the state as it is."""
+        runner = _READS.get(argv[0]) if argv else None
+        try:
+            if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
+                return runner[0](self._space, argv)
+            return run_read(self._space, argv)
+        except Refused as refused:
+            return refused.refusal
+        except Exception as error:
+            return read_failed(self._space, argv, error)
+
+    def read_transaction(self, commands: Sequence[list[bytes]]) -> Reply:
+        """Answer an EXEC of reads alone."""
+        return run_read_transaction(self._space, commands)
+
+    def digest(self) -> bytes:
+        """Return the hex digest of all replicated state."""
+        header: tuple[object, ...] = (
+            self.applied_index,
+            self.applied_term,
+            self.log_time_ms,
+            sorted(self.members),
+            self.configuration,
+            sorted((node, origin.boot, origin.last) for node, origin in self.origins.items()),
+            list(self._digests.kept.items()),
+            len(self.store),
+            self.sessions.term_ms,
+            len(self.sessions),
+        )
+        if self._users.data:  # without any, the digest is what nodes say that know of none
+            header = (*header, self._users.data)
+        if self.level:
+            databases = self._space.databases
+            state = databases.plain(), databases.births, self.ahead_ms, self._space.scripts.plain()
+            header = (*header, self.level, *state, *self._space.libraries.kept)
+        if self.checksum or self.appliers:
+            header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)
+        if self.events:
+            header = (*header, self.events)
+        items = chain(_plain_records(self._all_records()), self.sessions.sorted_items())
+        return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))

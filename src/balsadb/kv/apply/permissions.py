@@ -1,0 +1,244 @@
+"""What a user may do, in the words of Redis' ACL: commands by name and category, keys by patterns.
+
+A right is decided of a command as it stands: its name in the table, and the keys among its words. What the
+table does not know, or finds too short or too long, is not refused here, because it is refused anyway and
+never runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from balsadb.kv.commands.spec import Command
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
+from balsadb.kv.protocol.features import TYPES, UNSHARED
+from balsadb.kv.protocol.glob import Glob
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+
+CATEGORIES: Final = tuple(
+    b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
+    b"slow blocking dangerous connection transaction scripting".split()
+)
+"""As Redis 7 has them and in its order, so that its rules can be taken over; some are empty here."""
+BACKUP: Final = b"RAFT|BACKUP"
+"""Stands for a backup over HTTP, which is asked for as if it were RAFT BACKUP."""
+
+READ: Final = 1
+WRITE: Final = 2
+_USES: Final = {b"access": READ, b"update": WRITE, b"insert": WRITE, b"delete": WRITE}
+_READING_OPTIONS: Final = frozenset({b"GET", b"IFEQ"})
+"""With one of these SET tells something of the old value."""
+
+_CHANNELS: Final = {
+    **dict.fromkeys((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"), None),
+    **dict.fromkeys((b"PUBLISH", b"SPUBLISH"), 2),
+}
+"""Commands that name channels, with the place behind the last one; None for the end."""
+
+_MEANT: Final = {
+    b"RAFT.DIGEST": b"RAFT|DIGEST",
+    b"RAFT.DIGESTAT": b"RAFT|DIGEST",
+    b"CONFIG.EVENTS": b"CONFIG|SET",
+    b"RAFT.RANDOMKEY": b"RANDOMKEY",
+    b"RAFT.VERSIONS": b"WATCH",
+    b"ACL.SETUSER": b"ACL|SETUSER",
+    b"ACL.DELUSER": b"ACL|DELUSER",
+    b"ACL.GETUSER": b"ACL|GETUSER",
+    b"ACL.LIST": b"ACL|LIST",
+    b"ACL.USERS": b"ACL|USERS",
+    b"ACL.DRYRUN": b"ACL|DRYRUN",
+    b"SENTINEL": b"CLUSTER|SLOTS",
+    b"CHANGES": b"GET",
+    b"SLOWLOG": b"CONFIG|GET",
+    b"LATENCY": b"CONFIG|GET",
+    b"MONITOR": BACKUP,
+    b"CLIENT|KILL": b"CLIENT|UNBLOCK",
+    b"CLIENT|PAUSE": b"CLIENT|UNBLOCK",
+    b"CLIENT|UNPAUSE": b"CLIENT|UNBLOCK",
+    b"MEMORY|DOCTOR": b"MEMORY|HELP",
+    b"MEMORY|STATS": b"MEMORY|HELP",
+}
+"""What a client wrote where a node put an internal command for it; and for a command that not all members
+know, another one of the same categories that tells or does as much."""
+
+
+def _categories() -> dict[bytes, frozenset[bytes]]:
+    found = {BACKUP: frozenset({b"admin", b"slow", b"dangerous"})}
+    for command in COMMANDS.values():
+        if b"." not in command.name and command.level != UNSHARED:
+            found[command.name] = frozenset(command.categories)
+            for subcommand in command.subcommands:
+                if subcommand.level != UNSHARED:
+                    found[command.name + b"|" + subcommand.name] = frozenset(subcommand.categories)
+    return found
+
+
+NAMES: Final = _categories()
+"""The categories of everything that a right can be about; a subcommand is called `CONFIG|GET`."""
+
+
+BEFORE_TYPES: Final = frozenset(
+    b"""
+ACL ACL|CAT ACL|DELUSER ACL|DRYRUN ACL|GENPASS ACL|GETUSER ACL|HELP ACL|LIST ACL|SETUSER ACL|USERS
+ACL|WHOAMI APPEND AUTH CLIENT CLIENT|GETNAME CLIENT|HELP CLIENT|ID CLIENT|INFO CLIENT|LIST
+CLIENT|NO-EVICT CLIENT|NO-TOUCH CLIENT|REPLY CLIENT|SETINFO CLIENT|SETNAME CLUSTER
+CLUSTER|COUNT-FAILURE-REPORTS CLUSTER|COUNTKEYSINSLOT CLUSTER|GETKEYSINSLOT CLUSTER|HELP CLUSTER|INFO
+CLUSTER|KEYSLOT CLUSTER|MYID CLUSTER|NODES CLUSTER|REPLICAS CLUSTER|SHARDS CLUSTER|SLAVES CLUSTER|SLOTS
+COMMAND COMMAND|COUNT COMMAND|DOCS COMMAND|GETKEYS COMMAND|GETKEYSANDFLAGS COMMAND|HELP COMMAND|INFO
+COMMAND|LIST CONFIG CONFIG|GET CONFIG|HELP CONFIG|RESETSTAT CONFIG|SET DBSIZE DECR DECRBY DEL DISCARD
+ECHO EXEC EXISTS EXPIRE EXPIREAT EXPIRETIME FLUSHALL FLUSHDB GET GETDEL GETEX GETRANGE GETSET HELLO INCR
+INCRBY INCRBYFLOAT INFO KEYS MGET MSET MSETNX MULTI ONCE PERSIST PEXPIRE PEXPIREAT PEXPIRETIME PING
+PSETEX PTTL QUIT RAFT RAFT|ADD RAFT|BACKUP RAFT|DIGEST RAFT|HELP RAFT|MEMBERS RAFT|REMOVE RAFT|REPLACE
+RAFT|SNAPSHOT RAFT|STATUS RAFT|TRANSFER RANDOMKEY READONLY READWRITE RENAME RENAMENX RESET ROLE SCAN
+SELECT SESSION SESSION|CLOSE SESSION|HELP SESSION|INFO SESSION|KEEPALIVE SESSION|OPEN SET SETEX SETNX
+SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
+""".split()
+)
+"""Commands that members know before they have agreed on `features.TYPES`. It never changes."""
+
+
+def is_known(rule: bytes, level: int) -> bool:
+    """Tell whether members that have agreed on a feature level know what a rule is about."""
+    if rule[:1] == b"@":
+        return rule[1:] in CATEGORIES
+    names = commands_of(rule)
+    return bool(names) if level >= TYPES else not BEFORE_TYPES.isdisjoint(names)
+
+
+def commands_of(rule: bytes) -> frozenset[bytes]:
+    """Return what a rule without its sign is about: `@read`, `get`, `config|get`. Nothing: it is unknown."""
+    if rule[:1] == b"@":
+        category = rule[1:]
+        return frozenset(name for name, categories in NAMES.items() if category in categories)
+    name = rule.upper()
+    return frozenset(other for other in NAMES if other == name or other.startswith(name + b"|"))
+
+
+def name_of(command: Command, argv: Sequence[bytes]) -> bytes | None:
+    """Return under which name a right to a command is given; None for a subcommand that is not there."""
+    if not command.subcommands or len(argv) < 2:
+        return command.name
+    name = command.name + b"|" + argv[1][: NAME_BYTES_MAX + 1].upper()
+    name = _MEANT.get(name, name)
+    return name if name in NAMES else None
+
+
+def goes_with(name: bytes) -> bytes | None:
+    """Return the name of the right that a command goes with whose own name is none; None when it is one, or
+    nothing at all."""
+    meant = None if b"." in name else _MEANT.get(name.upper())
+    return None if meant is None else meant.lower()
+
+
+class Rights:
+    """Of one user."""
+
+    __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user")
+
+    def __init__(
+        self, user: bytes, rules: Iterable[bytes], patterns: Iterable[bytes], channels: Iterable[bytes] = ()
+    ) -> None:
+        """`rules` such as `+@read` and `-get` in their order, `patterns` such as `~app:*` and `%R~*`."""
+        self._user = user
+        allowed: set[bytes] = set()
+        for rule in rules:
+            if rule == b"+@all":
+                allowed |= NAMES.keys()
+            elif rule[:1] == b"+":
+                allowed |= commands_of(rule[1:])
+            else:
+                allowed -= commands_of(rule[1:])
+        self._allowed = frozenset(allowed)
+        self._split = [split_pattern(pattern) for pattern in patterns]
+        self._all_keys = any(found == (READ | WRITE, b"*") for found in self._split)
+        self._patterns = [(uses, Glob(pattern)) for uses, pattern in self._split]
+        self._channels = {pattern: Glob(pattern) for pattern in channels}
+
+    def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
+        """Return why the user may not run a command, or None."""
+        command = lookup(argv[0]) if argv else None
+        name = _MEANT.get(argv[0] if command is None else command.name) if argv else None
+        if command is not None:
+            if not command.check_arity(len(argv)) or b"no_auth" in command.flags:
+                return None
+            name = name or name_of(command, argv)
+        if name is None:
+            return None
+        if name not in self._allowed:
+            return no_permission(self._user, name)
+        if name == BACKUP and not self._all_keys:
+            return NO_KEY_PERMISSION  # it holds all of them
+        if command is None:
+            return None
+        if command.specs and not self._all_keys and self.find_closed_key(command, argv) is not None:
+            return NO_KEY_PERMISSION
+        if command.name in _CHANNELS and self.find_closed_channel(command, argv) is not None:
+            return NO_CHANNEL_PERMISSION
+        return None
+
+    def explain(self, command: Command, argv: Sequence[bytes]) -> Reply:
+        """Return OK, or what the user lacks for a command that fits the table, as ACL DRYRUN says it."""
+        refusal = self.refuse(argv)
+        if refusal is None:
+            return OK
+        if refusal is NO_KEY_PERMISSION:
+            what = b"'%b' key" % (self.find_closed_key(command, argv) or b"")
+        elif refusal is NO_CHANNEL_PERMISSION:
+            what = b"'%b' channel" % (self.find_closed_channel(command, argv) or b"")
+        else:
+            return refusal.text.removeprefix(b"NOPERM ")
+        return b"User %b has no permissions to access the %b" % (self._user, what)
+
+    @property
+    def reads_all_keys(self) -> bool:
+        """Tell whether the user may read whatever key there is."""
+        return any(uses & READ and pattern == b"*" for uses, pattern in self._split)
+
+    def find_closed_key(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
+        """Return the first key of a command that the user may not use as the command does, or None."""
+        for spec in command.specs:
+            if b"not_key" in spec.access:
+                continue
+            if not spec.first and not spec.keyword:
+                continue  # which keys these are follows from data: the command itself asks `reads_all_keys`
+            uses = _uses(spec.access)
+            if command.name == b"SET" and _READING_OPTIONS.isdisjoint(map(bytes.upper, argv[3:])):
+                uses = WRITE
+            elif command.name == b"BITFIELD" and all(word.upper() == b"GET" for word in argv[2::3]):
+                uses = READ
+            for place in spec.places(argv):
+                if place < len(argv) and not self._may_use(argv[place], uses):
+                    return argv[place]
+        return None
+
+    def find_closed_channel(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
+        """Return the first channel or pattern of channels that the user may not use, or None."""
+        if b"*" in self._channels:
+            return None
+        for name in argv[1 : _CHANNELS[command.name]]:
+            literally = command.name == b"PSUBSCRIBE"  # a pattern may stand for other channels
+            if name in self._channels if literally else any(g.matches(name) for g in self._channels.values()):
+                continue
+            return name
+        return None
+
+    def _may_use(self, key: bytes, uses: int) -> bool:
+        return any(may & uses == uses and pattern.matches(key) for may, pattern in self._patterns)
+
+
+def _uses(access: Iterable[bytes]) -> int:
+    """Return whether a key is read or written; neither when a command only asks whether it is there."""
+    uses = 0
+    for name in access:
+        uses |= _USES.get(name, 0)
+    return uses
+
+
+def split_pattern(pattern: bytes) -> tuple[int, bytes]:
+    """Return what a pattern as it is kept allows, and its glob."""
+    if pattern.startswith(b"~"):
+        return READ | WRITE, pattern[1:]
+    return (READ if pattern[1:2] == b"R" else WRITE), pattern[3:]

@@ -1,0 +1,206 @@
+"""Which records a command looks at, so that they can be in memory before it runs (rule R5).
+
+Of most commands the words say it: the keys. What lies below a collection's root only the pages themselves can
+tell. For the most common commands `paths` says which they are. Any other one is tried against what is in
+memory, on an overlay that is thrown away; the page at which it fails is read, and it is tried again, once for
+each level of the tree at most.
+
+Many commands need no more of a key than its header (`kv.store.headers`), however long its value is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from typing import Final, TypeAlias
+
+from balsadb.errors import LocalFault
+from balsadb.kv.apply.page_prefetch import missing_pages
+from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.overlay import OverlayStore
+from balsadb.kv.store.pages import Collection
+
+
+class Need(IntEnum):
+    """How much of a record is needed; of two commands the greater need counts."""
+
+    HEADER = 0
+    UNKNOWN = 1
+    """A script names the key. Its value is read while there is room, and beyond that its header."""
+    VALUE = 2
+
+
+Needs: TypeAlias = dict[bytes, Need]
+"""By the names of records, in the order in which they are needed."""
+
+_HEADER: Final = Need.HEADER
+_UNKNOWN: Final = Need.UNKNOWN
+_VALUE: Final = Need.VALUE
+_WITHOUT_VALUES: Final = frozenset(
+    b"DEL UNLINK EXISTS TOUCH TYPE STRLEN TTL PTTL EXPIRETIME PEXPIRETIME RAFT.VERSIONS "
+    b"SETEX PSETEX SETNX MSET MSETNX".split()
+)
+"""Commands that look at the headers of their keys alone; most SETs do, and EXEC at what is watched."""
+_WITH_OLD_VALUE: Final = frozenset((b"GET", b"IFEQ"))
+_BLIND: Final = {b"MSET"}
+"""Commands that overwrite their keys without a look at them; a SET without options is another."""
+
+
+def _looks(command: Command) -> bool:
+    return bool(command.specs) and command.kind in (Kind.READ, Kind.WRITE)
+
+
+_LOOKING: Final = {
+    name: command
+    for command in COMMANDS.values()
+    if _looks(command)
+    for name in (command.name, command.name.lower())
+}
+
+
+def _inner(argv: Sequence[bytes]) -> Sequence[bytes]:
+    """Return the command inside of a ONCE, or the command itself."""
+    found = lookup(argv[0]) if argv else None
+    return argv[4:] if found is not None and found.name == b"ONCE" else argv
+
+
+def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
+    """Return the keys whose records the command needs. With `blind` some are overwritten without a look."""
+    if not argv:
+        return ()
+    if argv[0] == EXEC:
+        return argv[2::2]  # the keys that are watched
+    if argv[0] == ONCE_EXEC:
+        return argv[5::2]
+    command = _LOOKING.get(argv[0])
+    if command is None:
+        found = lookup(argv[0])
+        if found is not None and found.name == b"ONCE":
+            return _keys(argv[4:], blind)
+        if found is None or not _looks(found):
+            return ()
+        command = found
+    if blind and (command.name in _BLIND or (command.name == b"SET" and len(argv) == 3)):
+        return ()
+    if len(command.specs) > 1 or not command.first_key:
+        return [argv[place] for place in key_places(command.specs, argv)]
+    last = command.last_key if command.last_key >= 0 else len(argv) + command.last_key
+    return argv[command.first_key : last + 1 : command.step]
+
+
+def _need(argv: Sequence[bytes]) -> Need:
+    """Return how much a command that has keys needs of them."""
+    command = _LOOKING.get(argv[0]) or lookup(_inner(argv)[0])
+    if argv[0] in (EXEC, ONCE_EXEC) or command is None or command.name in _WITHOUT_VALUES:
+        return _HEADER
+    if command.name == b"SET":
+        return _VALUE if any(word[:5].upper() in _WITH_OLD_VALUE for word in _inner(argv)[3:]) else _HEADER
+    return _UNKNOWN if command.group == b"scripting" else _VALUE
+
+
+def cold_names(
+    space: Keyspace, commands: Iterable[Sequence[bytes]], database: int = 0, needs: Needs | None = None
+) -> list[bytes]:
+    """Return names of records that commands look at and that are not in memory; one may come twice.
+
+    They are added to `needs`, too.
+    """
+    found: list[bytes] = []
+    if space.store.complete:
+        return found
+    for argv in commands:
+        try:
+            missing, need = _cold_names_of(space, argv, database)
+        except LocalFault:
+            raise
+        except Exception:
+            continue  # if it raises again when it runs, it is dealt with there (rule S9)
+        found += missing
+        if needs is not None:
+            for name in missing:
+                if name not in needs or needs[name] < need:
+                    needs[name] = need
+    space.select(0)
+    return found
+
+
+def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tuple[list[bytes], Need]:
+    store = space.store
+    chosen = database
+    if argv and argv[0] == ASKED:
+        chosen, argv = int(argv[3]), argv[ASKED_WORDS:]
+    space.select(chosen)
+    names = [space.name(key) for key in _keys(argv, space.is_plain)]
+    missing = [name for name in names if not store.is_resident(name)]
+    need = _need(argv) if missing else _VALUE
+    if need is not _VALUE:
+        missing = [name for name in missing if not store.has_header(name)]
+    if not missing and need is not _HEADER:
+        missing, need = _missing_pages(space, names, argv), _VALUE
+    return missing, need
+
+
+def _missing_pages(space: Keyspace, names: list[bytes], argv: Sequence[bytes]) -> list[bytes]:
+    """Return the next pages that a command needs below the collections of its keys, which are in memory."""
+    for name in names:
+        value = space.store.known(name)
+        if isinstance(value, Collection) and value.pages:
+            command = list(_inner(argv))
+            pages = missing_pages(space, value, command) if len(names) == 1 else None
+            if pages is None:
+                page = _first_missing(space, command)
+                pages = [] if page is None else [page]
+            return pages
+    return []
+
+
+class _Missing(Exception):
+    """A record is not in memory."""
+
+    def __init__(self, name: bytes) -> None:
+        super().__init__(name)
+        self.name = name
+
+
+class _Resident(OverlayStore):
+    """Changes that are thrown away, in front of the records in memory alone."""
+
+    def __init__(self, store: DeltaStore) -> None:
+        super().__init__(store)
+        self._store = store
+
+    def _behind(self, key: bytes) -> Cell | None:
+        if not self._store.is_resident(key):
+            raise _Missing(key)
+        return super()._behind(key)
+
+    def _peek_behind(self, key: bytes) -> Cell | None:
+        if not self._store.has_header(key):
+            raise _Missing(key)
+        return super()._peek_behind(key)
+
+
+def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
+    """Try a command; return the name of the first record that it lacks, or None."""
+    command = lookup(argv[0]) if argv else None
+    if command is None or command.handler is None or not command.check_arity(len(argv)):
+        return None
+    if b"no_multi" in command.flags:
+        return None  # such as a ONCE in a ONCE: no overlay takes what it does to sessions (rule S4)
+    inner = space.within(_Resident(space.store))
+    if command.group == b"scripting":  # what is tried out here may not run in its entry (rule S4)
+        inner.scripts = space.scripts.for_trial()
+    try:
+        command.handler(inner, list(argv))
+    except Refused:
+        return None
+    except _Missing as missing:
+        return missing.name
+    return None

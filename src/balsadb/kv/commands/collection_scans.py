@@ -1,0 +1,79 @@
+"""HSCAN, SSCAN and ZSCAN: through the items of one collection, some at a time.
+
+Where a scan has got to is known to the node that answers, as with SCAN. A collection without pages is
+returned whole.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.protocol.errors import INVALID_CURSOR, PATTERN_TOO_LONG, SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scan_cursors import CURSOR_MAX
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.types.btree import Tree
+
+COUNT: Final = 10
+COUNT_MAX: Final = 1_024
+"""Items that one call looks at, whatever COUNT it has."""
+_CURSOR_DIGITS_MAX: Final = 20
+
+
+def take_cursor(text: bytes) -> int:
+    """Return the number of a cursor."""
+    if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
+        raise Refused(INVALID_CURSOR)
+    cursor = int(text or b"0")  # as Redis, to which an empty one is a beginning
+    if cursor > CURSOR_MAX:
+        raise Refused(INVALID_CURSOR)
+    return cursor
+
+
+class ScanOptions:
+    """What stands behind the cursor."""
+
+    __slots__ = ("count", "glob", "no_values")
+
+    def __init__(self, words: list[bytes], values: bool = False) -> None:
+        """`values`: the command knows NOVALUES."""
+        self.count, self.no_values = COUNT, False
+        pattern = b"*"
+        at = 0
+        while at < len(words):
+            option = words[at][:8].upper()
+            if values and option == b"NOVALUES":
+                self.no_values = True
+                at += 1
+                continue
+            if at + 1 == len(words) or option not in (b"COUNT", b"MATCH"):
+                raise Refused(SYNTAX_ERROR)
+            if option == b"MATCH":
+                pattern = words[at + 1]
+            else:
+                self.count = take_integer(words[at + 1])
+                if self.count < 1:
+                    raise Refused(SYNTAX_ERROR)
+            at += 2
+        if len(pattern) > PATTERN_BYTES_MAX:
+            raise Refused(PATTERN_TOO_LONG)
+        self.glob = Glob(pattern)
+
+
+def scan_tree(
+    space: Keyspace, collection: Collection | None, cursor: int, options: ScanOptions
+) -> tuple[bytes, list[tuple[bytes, Any]]]:
+    """Return the next cursor, and some items of a collection's first tree that match."""
+    if collection is None:
+        return b"0", []
+    tree = Tree(space, collection)
+    start, count = 0, len(tree)
+    if collection.pages:
+        start = tree.rank(space.cursors.position(cursor)) if cursor else 0
+        count = min(options.count, COUNT_MAX)
+    items = tree.item_range(start, count, partly=True)
+    end = start + len(items)
+    then = b"%d" % space.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
+    return then, [item for item in items if options.glob.matches(item[0])]

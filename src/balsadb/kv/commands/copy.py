@@ -1,0 +1,130 @@
+"""COPY and OBJECT: keys of any type."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands.databases import database_number
+from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.commands.value_copies import copy_key
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Refusal, Reply, Status
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection
+
+_generic = Family("generic")
+
+_SAME: Final = Refusal(b"ERR source and destination objects are the same")
+
+
+@_generic.command(
+    "COPY",
+    -3,
+    "6.2.0",
+    "write denyoom",
+    "1:RO access; 2:OW update",
+    "source destination [DB destination-db] [REPLACE]",
+)
+def copy(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Copy a key with its deadline; return 1 if it did."""
+    database, replace, at = space.database, False, 3
+    while at < len(argv):
+        if argv[at].upper() == b"REPLACE":
+            replace = True
+            at += 1
+        elif argv[at].upper() == b"DB" and at + 1 < len(argv):
+            database = database_number(argv[at + 1])
+            at += 2
+        else:
+            return SYNTAX_ERROR
+    if database == space.database and argv[1] == argv[2]:
+        return _SAME
+    return int(copy_key(space, argv[1], argv[2], database, replace))
+
+
+# --------------------------------------------------------------------- OBJECT
+
+OBJECT: Final = (
+    sub(
+        b"ENCODING",
+        3,
+        b"readonly",
+        b"Return how Redis would keep the value",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
+    sub(
+        b"FREQ",
+        3,
+        b"readonly",
+        b"Return how often this node saw a key used",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
+    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", b"keyspace slow"),
+    sub(
+        b"IDLETIME",
+        3,
+        b"readonly",
+        b"Return 0: times of use are not kept",
+        b"keyspace read slow",
+        syntax=b"key",
+    ),
+    sub(b"REFCOUNT", 3, b"readonly", b"Return 1", b"keyspace read slow", syntax=b"key"),
+)
+_SMALL_ITEMS: Final = 128
+_SMALL_BYTES: Final = 44
+_ENCODINGS: Final = {
+    HASH: (b"listpack", b"hashtable"),
+    LIST: (b"listpack", b"quicklist"),
+    SET: (b"listpack", b"hashtable"),
+    SORTED_SET: (b"listpack", b"skiplist"),
+    STREAM: (b"stream", b"stream"),
+}
+
+
+def object_(space: Keyspace, argv: list[bytes]) -> Reply:
+    """OBJECT ENCODING | FREQ | IDLETIME | REFCOUNT key."""
+    name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
+    if name not in {subcommand.name for subcommand in OBJECT}:
+        return unknown_subcommand(b"OBJECT", argv[1])
+    if name == b"HELP":
+        lines = [b"OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
+        for subcommand in OBJECT:
+            lines += [subcommand.name, b"    %b." % subcommand.summary]
+        return [Status(line) for line in lines]
+    if len(argv) != 3:
+        return wrong_arity(b"object|" + name)
+    record = space.get(argv[2])
+    if record is None:
+        return None
+    if name != b"ENCODING":
+        return int(name == b"REFCOUNT")
+    value = record[0]
+    if isinstance(value, Collection):
+        return _ENCODINGS[value.kind][value.count > _SMALL_ITEMS]
+    assert isinstance(value, bytes)
+    if integer(value) is not None:
+        return b"int"
+    return b"embstr" if len(value) <= _SMALL_BYTES else b"raw"
+
+
+_generic.add(
+    "OBJECT",
+    object_,
+    -2,
+    "2.2.3",
+    "",
+    "2:RO",
+    "subcommand [argument ...]",
+    "Tell how a value is kept, as tools want to know",
+    kind=Kind.READ,
+    subcommands=OBJECT,
+)
+
+
+COMMANDS: Final = _generic.commands

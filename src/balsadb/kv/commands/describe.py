@@ -1,0 +1,66 @@
+"""A command of the table as COMMAND INFO describes it: the ten parts of Redis 7."""
+
+from __future__ import annotations
+
+from balsadb.kv.commands.spec import Command, Subcommand
+from balsadb.kv.protocol.key_specs import KeySpec
+from balsadb.kv.protocol.reply import Distinct, Mapping, Reply, Status
+
+
+def describe(command: Command) -> Reply:
+    """Return the description of a command.
+
+    Cluster clients find the keys in it: without an entry of ten parts some fail every command.
+    """
+    return [
+        command.name.lower(),
+        command.arity,
+        Distinct([Status(flag) for flag in command.flags]),
+        *((0, 0, 0) if command.subcommands else (command.first_key, command.last_key, command.step)),
+        Distinct([Status(b"@" + category) for category in command.categories]),
+        Distinct([*command.tips]),
+        Distinct([] if command.subcommands else [_key_specification(spec) for spec in command.specs]),
+        _subcommands(command),
+    ]
+
+
+def _subcommands(command: Command) -> Reply:
+    described = [describe_subcommand(command, subcommand) for subcommand in command.subcommands]
+    return described or Distinct([])  # as Redis has it
+
+
+def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
+    """Return the description of a subcommand. One that takes a key has it where its container says."""
+    keyed = subcommand.syntax.startswith(b"key")
+    return [
+        b"%b|%b" % (container.name.lower(), subcommand.name.lower()),
+        subcommand.arity,
+        Distinct([Status(flag) for flag in subcommand.flags]),
+        *((container.first_key, container.last_key, container.step) if keyed else (0, 0, 0)),
+        Distinct([Status(b"@" + category) for category in subcommand.categories]),
+        Distinct([]),
+        Distinct([_key_specification(spec) for spec in container.specs if keyed]),
+        Distinct([]),
+    ]
+
+
+def _key_specification(spec: KeySpec) -> Reply:
+    parts: list[tuple[Reply, Reply]] = [(b"notes", spec.notes)] if spec.notes else []
+    parts.append((b"flags", Distinct([Status(word) for word in spec.access])))
+    kind: bytes = b"index"
+    begin: list[tuple[Reply, Reply]] = [(b"index", spec.first)]
+    if spec.keyword:
+        kind, begin = b"keyword", [(b"keyword", spec.keyword), (b"startfrom", spec.first)]
+    found: bytes = b"range"
+    ranged: list[tuple[Reply, Reply]] = [
+        (b"lastkey", spec.last),
+        (b"keystep", spec.step),
+        (b"limit", 2 if spec.halved else 0),
+    ]
+    if spec.counted:
+        found, ranged = b"keynum", [(b"keynumidx", 0), (b"firstkey", 1), (b"keystep", 1)]
+    if not spec.first:
+        kind, begin, found, ranged = b"unknown", [], b"unknown", []
+    parts.append((b"begin_search", Mapping([(b"type", kind), (b"spec", Mapping(list(begin)))])))
+    parts.append((b"find_keys", Mapping([(b"type", found), (b"spec", Mapping(list(ranged)))])))
+    return Mapping(parts)

@@ -1,0 +1,222 @@
+"""DUMP and RESTORE: values in Redis' own format, to bring them from one server to another."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items, invalid_expire_time
+from balsadb.kv.protocol.numbers import INTEGER_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
+from balsadb.kv.rdb.dumping import dump
+from balsadb.kv.rdb.loading import load_payload
+from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Value
+from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.hashes import Hash
+from balsadb.kv.types.sorted_sets import TREES, Ranking
+from balsadb.kv.types.streams import (
+    CONSUMERS,
+    DELIVERED,
+    FIRST,
+    LAST,
+    NAME,
+    PENDING,
+    READ,
+    SEEN,
+    WHO,
+    Stream,
+    begin,
+)
+
+_generic = Family("generic")
+
+_BUSY: Final = Refusal(b"BUSYKEY Target key name already exists.")
+_BAD_TTL: Final = Refusal(b"ERR Invalid TTL value, must be >= 0")
+_BAD_IDLE_TIME: Final = Refusal(b"ERR Invalid IDLETIME value, must be >= 0")
+_BAD_FREQUENCY: Final = Refusal(b"ERR Invalid FREQ value, must be >= 0 and <= 255")
+_BAD_FORMAT: Final = Refusal(b"ERR Bad data format")
+_FREQUENCY_MAX: Final = 255
+
+
+@_generic.command("DUMP", 2, "2.6.0", "readonly", "1:RO access", "key", tips="nondeterministic_output")
+def dump_(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return a value in the format of Redis, for RESTORE."""
+    record = space.get(argv[1])
+    return None if record is None else dump(_content(space, record[0]))
+
+
+def _content(space: Keyspace, value: Value) -> Content:
+    if isinstance(value, bytes):
+        return value
+    assert isinstance(value, Collection)
+    check_items(value.count, b"DUMP", b"the commands of its type")
+    tree = Tree(space, value)
+    if value.kind == LIST:
+        return Elements(LIST, tree.value_range())
+    if value.kind == SET:
+        return Elements(SET, tree.key_range())
+    if value.kind == SORTED_SET:
+        return Scores(dict(tree.item_range()))
+    if value.kind == HASH:
+        found = Hash(space, value)
+        values = dict(found.items())
+        deadlines = {field: found.deadline(field) or 0 for field in values} if found.expires else {}
+        return Fields(values, {field: at - space.ahead_ms for field, at in deadlines.items() if at})
+    return stream_content(space, Stream(space, value), _few_items)
+
+
+def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
+    check_items(len(tree), b"DUMP", b"XACK first")  # the entries were counted before
+    return tree.item_range()
+
+
+def stream_content(
+    space: Keyspace, stream: Stream, items: Callable[[Tree], list[tuple[bytes, Any]]]
+) -> Entries:
+    """Return all of a stream; `items` reads one of its trees."""
+    content = Entries(items(stream.entries), stream.last, stream.deleted, stream.added)
+    for plain in stream.groups:
+        group = stream.find_group(plain[NAME])
+        assert group is not None
+        found = ReadingGroup(plain[NAME], plain[DELIVERED], plain[READ])
+        for id, (_, delivered_ms, times) in items(group.pending):
+            found.pending[id] = delivered_ms - space.ahead_ms, times
+        for plain_consumer in plain[CONSUMERS]:
+            ids = group.of_consumer(plain_consumer[WHO], FIRST, LAST, plain_consumer[PENDING])
+            seen_ms = plain_consumer[SEEN] - space.ahead_ms
+            found.consumers.append(Consumer(plain_consumer[WHO], seen_ms, -1, ids))
+        content.groups.append(found)
+    return content
+
+
+@_generic.command(
+    "RESTORE",
+    -4,
+    "2.6.0",
+    "write denyoom",
+    "1:OW update",
+    "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+    categories="dangerous",
+)
+def restore(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Make a key of what DUMP has returned, here or in a Redis."""
+    options = _options(argv)
+    key, payload = argv[1], argv[3]
+    if b"REPLACE" not in options and space.header(key) is not None:
+        return _BUSY
+    ttl = take_integer(argv[2])
+    if ttl < 0:
+        return _BAD_TTL
+    try:
+        content = load_payload(payload, space.level)
+    except BadPayloadError:
+        return _BAD_FORMAT
+    deadline = 0
+    if ttl:
+        deadline = max(1, ttl + (space.ahead_ms if b"ABSTTL" in options else space.log_time_ms))
+        if deadline > INTEGER_MAX:
+            return invalid_expire_time(b"restore")
+    store(space, key, content, deadline)
+    return OK
+
+
+def _options(argv: list[bytes]) -> set[bytes]:
+    found: set[bytes] = set()
+    at = 4
+    while at < len(argv):
+        word = argv[at].upper()
+        if word == b"IDLETIME" and at + 1 < len(argv) and b"FREQ" not in found:
+            if take_integer(argv[at + 1]) < 0:
+                raise Refused(_BAD_IDLE_TIME)
+            at += 1
+        elif word == b"FREQ" and at + 1 < len(argv) and b"IDLETIME" not in found:
+            if not 0 <= take_integer(argv[at + 1]) <= _FREQUENCY_MAX:
+                raise Refused(_BAD_FREQUENCY)
+            at += 1
+        elif word not in (b"REPLACE", b"ABSTTL"):
+            raise Refused(SYNTAX_ERROR)
+        found.add(word)
+        at += 1
+    return found
+
+
+# -------------------------------------------------------------------- storing
+
+
+def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
+    """Set a key to a value that expires at a deadline, or never with 0."""
+    if isinstance(content, bytes) or space.is_due(deadline):
+        value = content if isinstance(content, bytes) else b""
+        refusal = space.replace(key, value, deadline, space.header(key))
+        if refusal is not None:
+            raise Refused(refusal)
+        return
+    space.spend(2 * len(key) + _size(content))
+    space.drop(key)
+    if isinstance(content, Elements):
+        tree = Tree(space, space.own(key, content.kind))
+        for element in content.elements:
+            if content.kind == SET:
+                tree.add(element)
+            else:
+                tree.insert(len(tree), element)
+    elif isinstance(content, Scores):
+        ranking = Ranking(space, space.own(key, SORTED_SET, TREES))
+        for member, score in content.scores.items():
+            ranking.put(member, score)
+    elif isinstance(content, Fields):
+        _store_hash(space, key, content)
+    else:
+        _store_stream(space, key, content)
+    if deadline:
+        record = space.get(key)
+        assert record is not None
+        space.replace(key, record[0], deadline, record)
+
+
+def _size(content: Content) -> int:
+    """Return how many bytes a collection will write."""
+    if isinstance(content, Elements):
+        return sum(map(len, content.elements))
+    if isinstance(content, Scores):
+        return 2 * sum(map(len, content.scores))
+    if isinstance(content, Fields):
+        return sum(map(len, content.values)) + sum(map(len, content.values.values()))
+    assert isinstance(content, Entries)
+    return sum([len(word) for _, words in content.entries for word in words])
+
+
+def _store_hash(space: Keyspace, key: bytes, content: Fields) -> None:
+    collection = space.own(key, HASH)
+    found = Hash(space, collection)
+    for field, value in content.values.items():
+        date_ms = content.deadlines.get(field)
+        found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.ahead_ms))
+    space.hint(key, found.next_deadline)
+
+
+def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:
+    collection = space.own(key, STREAM)
+    begin(collection)
+    stream, ahead_ms = Stream(space, collection), space.ahead_ms
+    for id, fields in content.entries:
+        stream.add(id, fields)
+    stream.last, stream.deleted, stream.added = content.last, content.deleted, content.added
+    for found in content.groups:
+        read = stream.count_up_to(found.delivered) if found.read == UNTOLD else found.read
+        stream.make_group(found.name, found.delivered, read)
+        group = stream.find_group(found.name)
+        assert group is not None
+        for consumer in found.consumers:
+            active_ms = -1 if consumer.active_ms < 0 else consumer.active_ms + ahead_ms
+            times = [(id, found.pending[id][0] + ahead_ms, found.pending[id][1]) for id in consumer.pending]
+            group.take_over([consumer.name, consumer.seen_ms + ahead_ms, active_ms, 0], times)
+    collection.measure()
+
+
+COMMANDS: Final = _generic.commands

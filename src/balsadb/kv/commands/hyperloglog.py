@@ -1,0 +1,75 @@
+"""PFADD, PFCOUNT and PFMERGE: how many different elements, about."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.numbers import INTEGER_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.records import StringRecord
+from balsadb.kv.types.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
+
+_hyperloglog = Family("hyperloglog")
+_NO_SKETCH: Final = Refusal(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
+_CORRUPTED: Final = Refusal(b"INVALIDOBJ Corrupted HLL object detected")
+
+
+def _find(space: Keyspace, key: bytes) -> StringRecord | None:
+    record = space.string(key)
+    if record is not None and not is_sketch(record[0]):
+        raise Refused(_NO_SKETCH)
+    space.looked += REGISTERS // 64
+    return record
+
+
+def _registers(record: StringRecord | None) -> bytearray:
+    registers = registers_of(None if record is None else record[0])
+    if registers is None:
+        raise Refused(_CORRUPTED)
+    return registers
+
+
+def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
+    union = _registers(None)
+    space.looked += REGISTERS // 4 * len(keys)
+    for key in keys:
+        record = _find(space, key)
+        if record is not None:
+            union = bytearray(map(max, union, _registers(record)))
+    return union
+
+
+@_hyperloglog.command(
+    "PFADD", -2, "2.8.9", "write denyoom fast", "1:RW insert", "key [element [element ...]]"
+)
+def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Count elements; return 1 if the estimate may have changed."""
+    former = _find(space, argv[1])
+    registers = _registers(former)
+    changed = [add(registers, element) for element in argv[2:]]
+    if former is not None and not any(changed):
+        return 0
+    return space.update(argv[1], sketch_of(registers), former) or 1
+
+
+@_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")
+def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return about how many different elements were counted, in all keys together."""
+    count = estimate(_union(space, argv[1:]))
+    # Replies and sessions hold 64 bits. A script takes a double, and must get the same on older members.
+    return count if space.scripting else min(count, INTEGER_MAX)
+
+
+@_hyperloglog.command(
+    "PFMERGE", -2, "2.8.9", "write denyoom", "1:RW access insert; 2..-1:RO access", "destkey [sourcekey ...]"
+)
+def pfmerge(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Let a key have counted what several have."""
+    former = _find(space, argv[1])
+    return space.update(argv[1], sketch_of(_union(space, argv[1:])), former) or OK
+
+
+COMMANDS: Final = _hyperloglog.commands

@@ -1,0 +1,110 @@
+"""LCS: the longest common subsequence of two strings.
+
+The lengths for all prefixes form a table, of which each row rises by 0 or 1 from one column to the next. So a
+row is an integer with a 0 for each rise, and follows from the row above in a few operations on whole integers
+(Hyyrö, "Bit-parallel LCS-length computation revisited", 2004).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import Collection
+
+_string = Family("string")
+
+LENGTH_MAX: Final = 16_384
+"""Bytes of each string, so that others wait for some ten milliseconds at most."""
+_NO_STRINGS: Final = Refusal(b"ERR The specified keys must contain string values")
+_BOTH: Final = Refusal(b"ERR If you want both the length and indexes, please just use IDX.")
+_TOO_LONG: Final = Refusal(b"ERR LCS compares strings of up to %d bytes" % LENGTH_MAX)
+
+_Match = tuple[int, int, int]
+"""Where a common piece begins in both strings, and how long it is."""
+
+
+@_string.command(
+    "LCS",
+    -3,
+    "7.0.0",
+    "readonly",
+    "1..1:RO access",
+    "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+)
+def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return the longest common subsequence of two strings, its length, or where it stands in them."""
+    records = [space.get(key) for key in argv[1:3]]
+    if any(record is not None and isinstance(record[0], Collection) for record in records):
+        return _NO_STRINGS
+    one, other = [b"" if record is None else record[0] for record in records]
+    assert isinstance(one, bytes)
+    assert isinstance(other, bytes)
+    options: set[bytes] = set()
+    least, at = 0, 3
+    while at < len(argv):
+        word = argv[at].upper()
+        if word == b"MINMATCHLEN" and at + 1 < len(argv):
+            least = take_integer(argv[at + 1])
+            at += 1
+        elif word not in (b"IDX", b"LEN", b"WITHMATCHLEN"):
+            return SYNTAX_ERROR
+        options.add(word)
+        at += 1
+    if {b"LEN", b"IDX"} <= options:
+        return _BOTH
+    if max(len(one), len(other)) > LENGTH_MAX:
+        return _TOO_LONG
+    space.looked += len(one) * len(other) // LENGTH_MAX
+    rows = _rows(one, other)
+    if b"LEN" in options:
+        return len(other) - rows[-1].bit_count()
+    matches = _matches(one, other, rows)
+    if b"IDX" not in options:
+        return b"".join([one[start : start + count] for start, _, count in reversed(matches)])
+    shown: list[Reply] = []
+    for start, place, count in matches:
+        if count >= least:
+            ends: list[Reply] = [[start, start + count - 1], [place, place + count - 1]]
+            shown.append([*ends, count] if b"WITHMATCHLEN" in options else ends)
+    return Mapping([(b"matches", shown), (b"len", len(other) - rows[-1].bit_count())])
+
+
+def _rows(one: bytes, other: bytes) -> list[int]:
+    """Return the row of each prefix of `one`, the empty one first. Each byte of `other` has a bit."""
+    places: dict[int, int] = {}
+    for at, byte in enumerate(other):
+        places[byte] = places.get(byte, 0) | 1 << at
+    every = (1 << len(other)) - 1
+    row = every
+    rows = [row]
+    for byte in one:
+        same = row & places.get(byte, 0)
+        row = (row + same | row - same) & every
+        rows.append(row)
+    return rows
+
+
+def _matches(one: bytes, other: bytes, rows: list[int]) -> list[_Match]:
+    """Return the common pieces from the last to the first, as Redis chooses among equally long ones."""
+    found: list[_Match] = []
+    row, column = len(one), len(other)
+    while row and column:
+        if one[row - 1] != other[column - 1]:
+            if rows[row] >> column - 1 & 1:
+                column -= 1
+            else:
+                row -= 1
+            continue
+        count = 0
+        while row and column and one[row - 1] == other[column - 1]:
+            row, column, count = row - 1, column - 1, count + 1
+        found.append((row, column, count))
+    return found
+
+
+COMMANDS: Final = _string.commands

@@ -1,0 +1,56 @@
+"""Items by chance: HRANDFIELD, SRANDMEMBER, SPOP, ZRANDMEMBER."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from balsadb.kv.commands.arguments import check_reply, take_negatable
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import weight
+
+_COUNT_MAX: Final = 2**62 - 1
+_OUT_OF_RANGE: Final = Refusal(b"ERR value is out of range")
+_TOO_MANY: Final = Refusal(b"ERR no more than %d elements are drawn at a time" % ITEMS_MAX)
+
+
+def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
+    """Return how many items are to be drawn, None for a single one, and whether with their values or
+    scores."""
+    if len(argv) == 2:
+        return None, False
+    count = take_negatable(argv[2])
+    if len(argv) > 4 or (len(argv) == 4 and argv[3].upper() != option):
+        raise Refused(SYNTAX_ERROR)
+    if len(argv) == 4 and not -_COUNT_MAX <= count <= _COUNT_MAX:
+        raise Refused(_OUT_OF_RANGE)
+    return count, len(argv) == 4
+
+
+def draw(
+    space: Keyspace, item_at: Callable[[int], tuple[bytes, Any]], size: int, count: int | None
+) -> list[tuple[bytes, Any]]:
+    """Return some of `size` items: different ones, or for a negative count any."""
+    found: list[tuple[bytes, Any]] = []
+    total = 0
+    for place in _places(space, size, count):
+        found.append(item_at(place))
+        total += len(found[-1][0]) + weight(found[-1][1])
+        check_reply(total)
+    return found
+
+
+def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
+    if not size or count == 0:
+        return []
+    chance = space.chance()
+    if count is None:
+        return [chance.below(size)]
+    if min(abs(count), size if count > 0 else abs(count)) > ITEMS_MAX:
+        raise Refused(_TOO_MANY)
+    if count > 0:
+        return chance.some(size, count)
+    return [chance.below(size) for _ in range(-count)]

@@ -1,0 +1,205 @@
+"""SORT: the elements of a list, set or sorted set in another order."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from typing import Final, TypeAlias
+
+from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer
+from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE, Refused, check_items
+from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.scores import parse_score
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection
+from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.hashes import Hash
+from balsadb.kv.types.sorted_sets import Ranking
+
+_sorting = Family("generic", "dangerous")
+
+_NO_NUMBER: Final = Refusal(b"ERR One or more scores can't be converted into double")
+
+
+def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
+    record = space.get(key)
+    if record is None:
+        return []
+    collection = record[0]
+    if not isinstance(collection, Collection) or collection.kind not in (LIST, SET, SORTED_SET):
+        raise Refused(WRONG_TYPE)
+    tree = Tree(space, collection)
+    check_items(len(tree), command, b"smaller collections")
+    if collection.kind == LIST:
+        return tree.value_range()
+    if collection.kind == SET:
+        return tree.key_range()
+    return [member for member, _ in Ranking(space, collection).by_rank(0, len(tree))]
+
+
+def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
+    """Return what a pattern of BY or GET names for an element."""
+    if pattern == b"#":
+        return element
+    before, star, rest = pattern.partition(b"*")
+    if not star:
+        return None
+    key, arrow, field = rest.partition(b"->")
+    name = before + element + (key if arrow and field else rest)
+    record = space.get(name)
+    if record is None:
+        return None
+    value = record[0]
+    if arrow and field:
+        is_hash = isinstance(value, Collection) and value.kind == HASH
+        return Hash(space, value).get(field) if is_hash else None  # type: ignore[arg-type]
+    return value if isinstance(value, bytes) else None
+
+
+def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
+    """Return what each pattern names for each element."""
+    check_lookups(len(elements) * len(patterns), b"SORT")
+    found: list[bytes | None] = []
+    size = 0
+    for element in elements:
+        for pattern in patterns:
+            found.append(_look_up(space, pattern, element))
+            size += len(found[-1] or b"")
+            check_reply(size)
+    return found
+
+
+class _Order:
+    """What SORT asks for."""
+
+    def __init__(self, space: Keyspace, words: list[bytes], may_store: bool) -> None:
+        self.by: bytes | None = None
+        """Pattern of the keys with what counts; one without a star leaves the order as it is."""
+        self.gets: list[bytes] = []
+        self.target: bytes | None = None
+        """Where to store the elements."""
+        self.start, self.count = 0, -1
+        self.backwards = self.alpha = False
+        at = 0
+        while at < len(words):
+            left = len(words) - at - 1
+            match words[at].upper():
+                case b"ASC":
+                    self.backwards = False
+                case b"DESC":
+                    self.backwards = True
+                case b"ALPHA":
+                    self.alpha = True
+                case b"LIMIT" if left >= 2:
+                    self.start, self.count = take_integer(words[at + 1]), take_integer(words[at + 2])
+                    at += 2
+                case b"BY" if left:
+                    self.by = words[at + 1]
+                    if b"*" in self.by:
+                        _check_right(space, b"BY")
+                    at += 1
+                case b"GET" if left:
+                    _check_right(space, b"GET")
+                    self.gets.append(words[at + 1])
+                    at += 1
+                case b"STORE" if left and may_store:
+                    self.target = words[at + 1]
+                    at += 1
+                case _:
+                    raise Refused(SYNTAX_ERROR)
+            at += 1
+
+    def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
+        """Return elements in their order."""
+        if self.by is not None and b"*" not in self.by:
+            return elements[::-1] if self.backwards else elements
+        weights = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
+        keys = self._texts(weights) if self.alpha else _numbers(weights, elements)
+        places = sorted(range(len(elements)), key=keys.__getitem__, reverse=self.backwards)
+        return [elements[place] for place in places]
+
+    def _texts(self, weights: list[bytes | None]) -> list[_Key]:
+        """Return what sorts as texts do, absent ones first; equal ones stay as they are.
+
+        They are compared up to a NUL, because Redis leaves them to the C library; but not with STORE.
+        """
+        if self.target is None:
+            weights = [None if weight is None else weight.partition(b"\0")[0] for weight in weights]
+        return [(0.0, b"") if weight is None else (1.0, weight) for weight in weights]
+
+
+_Key: TypeAlias = tuple[float, bytes]
+
+
+def _numbers(weights: list[bytes | None], elements: list[bytes]) -> list[_Key]:
+    """Return what sorts as numbers do, and equal ones by their elements."""
+    return [
+        (0.0 if weight is None else _number(weight), element)
+        for weight, element in zip(weights, elements, strict=True)
+    ]
+
+
+def _number(text: bytes) -> float:
+    """Return a number as C reads it: up to a NUL, and behind blanks; nothing at all is 0."""
+    text = text.partition(b"\0")[0]
+    number = parse_score(text.lstrip()) if text else 0.0
+    if number is None or (math.isinf(number) and b"n" not in text.lower()):  # too large, and not `inf`
+        raise Refused(_NO_NUMBER)
+    return number
+
+
+def _check_right(space: Keyspace, option: bytes) -> None:
+    """Refuse an option that may read any key to a user without that right."""
+    if space.asker is not None and not space.asker.reads_all_keys:
+        raise Refused(Refusal(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option))
+
+
+def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
+    order = _Order(space, argv[2:], may_store)
+    found = order.bring(space, _elements(space, argv[1], argv[0].upper()))
+    start = max(0, order.start)
+    found = found[start : start + order.count if order.count >= 0 else None]
+    replies = _look_all_up(space, order.gets or [b"#"], found)
+    if order.target is None:
+        return list(replies)
+    return _store(space, order.target, [reply or b"" for reply in replies])
+
+
+def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
+    """Let a key be a list of elements; return how many."""
+    space.spend(len(key) + sum(len(element) for element in elements))
+    space.drop(key)
+    if elements:
+        tree = Tree(space, space.own(key, LIST))
+        for element in elements:
+            tree.insert(len(tree), element)
+    return len(elements)
+
+
+_ORDER: Final = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
+_SORTED: Final = "set sortedset list"
+_sorting.add(
+    "SORT",
+    partial(_sort, True),
+    -2,
+    "1.0.0",
+    "write denyoom movablekeys",
+    "1:RO access; ?:RO access; ?STORE:OW update",
+    _ORDER + " [STORE destination]",
+    "Return the elements of a list, set or sorted set in order, or store them",
+    categories=_SORTED,
+)
+_sorting.add(
+    "SORT_RO",
+    partial(_sort, False),
+    -2,
+    "7.0.0",
+    "readonly movablekeys",
+    "1:RO access; ?:RO access",
+    _ORDER,
+    "Return the elements of a list, set or sorted set in order",
+    categories=_SORTED,
+)
+
+COMMANDS: Final = _sorting.commands

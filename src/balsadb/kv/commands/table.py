@@ -1,0 +1,113 @@
+"""The table of all commands, and the ways into it.
+
+One table feeds the front's checks, the state machine, COMMAND, and the documentation's list of commands.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands import (
+    acl,
+    bitmaps,
+    changes,
+    cluster,
+    connection,
+    counters,
+    databases,
+    dump,
+    expiry,
+    functions,
+    geo,
+    hashes,
+    hyperloglog,
+    key_scans,
+    keys,
+    lcs,
+    lists,
+    memory,
+    pubsub,
+    raft,
+    scripting,
+    sentinel,
+    server,
+    sessions,
+    sets,
+    sorted_set_algebra,
+    sorted_sets,
+    stream_groups,
+    stream_info,
+    stream_reading,
+    streams,
+    string_ranges,
+    strings,
+    transactions,
+)
+from balsadb.kv.commands import copy as copying
+from balsadb.kv.commands import sort as sorting
+from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
+from balsadb.kv.protocol.errors import unknown_command, wrong_arity
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+
+__all__ = [
+    "COMMANDS",
+    "Command",
+    "Handler",
+    "Kind",
+    "Subcommand",
+    "lookup",
+    "unknown_command",
+    "wrong_arity",
+]
+
+COMMANDS: Final[dict[bytes, Command]] = {
+    command.name: command
+    for family in (
+        strings,
+        string_ranges,
+        counters,
+        expiry,
+        keys,
+        databases,
+        hashes,
+        lists,
+        sets,
+        sorted_sets,
+        sorted_set_algebra,
+        streams,
+        stream_reading,
+        stream_groups,
+        stream_info,
+        bitmaps,
+        changes,
+        hyperloglog,
+        geo,
+        copying,
+        sorting,
+        dump,
+        memory,
+        lcs,
+        key_scans,
+        connection,
+        server,
+        acl,
+        cluster,
+        sentinel,
+        raft,
+        pubsub,
+        scripting,
+        functions,
+        transactions,
+        sessions,
+    )
+    for command in family.COMMANDS
+}
+"""Every command by its name in upper case."""
+
+_BY_NAME: Final = {**COMMANDS, **{name.lower(): command for name, command in COMMANDS.items()}}
+# Clients write names in upper or in lower case; both are found without changing them first.
+
+
+def lookup(name: bytes) -> Command | None:
+    """Return the command of a name in any letter case, or None."""
+    return _BY_NAME.get(name) or (COMMANDS.get(name.upper()) if len(name) <= NAME_BYTES_MAX else None)

@@ -1,0 +1,77 @@
+"""A second copy of a value, whatever it is, for another key or another database."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.key_encoding import page_name
+from balsadb.kv.store.pages import Branch, Collection, Node, Value
+from balsadb.kv.store.records import deadline_of
+
+TOO_LARGE: Final = Refusal(
+    b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
+    % CHANGE_BYTES_MAX
+)
+
+
+def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
+    """Copy a key with its deadline; False: it is not there, or the other one is and `replace` is False."""
+    record = space.get(key)
+    if record is None:
+        return False
+    selected = space.database
+    space.select(database)
+    former = space.header(to)
+    space.select(selected)
+    if former is not None and not replace:
+        return False
+    value = _copy(space, record[0], to, database)
+    space.select(database)
+    refusal = space.replace(to, value, deadline_of(record), former)
+    space.select(selected)
+    if refusal is not None:
+        raise Refused(refusal)
+    return True
+
+
+def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
+    """Return the same value for a key of a database, with pages of its own. Raises Refused when that is
+    too much."""
+    pages = _pages(space, value) if isinstance(value, Collection) else []
+    # The key is written with a hint at its deadline, and MOVE removes the other one afterwards.
+    space.check_room(to, 3 * len(to) + space.rewritten_bytes(value))
+    if not isinstance(value, Collection) or not pages:
+        return value
+    copy = value.copy()
+    copy.birth = space.bear()
+    selected = space.database
+    space.select(database)
+    for number, node in pages:
+        space.write_page(page_name(space.generation, copy.birth, number), node.copy())
+    space.count_pages(len(pages))
+    space.select(selected)
+    return copy
+
+
+def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
+    found: list[tuple[int, Node]] = []
+    size = 0
+    left = [number for root in collection.roots if isinstance(root, Branch) for number in root.numbers]
+    while left:
+        number = left.pop()
+        record = space.records.get(page_name(space.generation, collection.birth, number))
+        assert record is not None
+        node = record[0]
+        assert not isinstance(node, bytes | Collection)
+        size += len(node)
+        if size > CHANGE_BYTES_MAX:
+            raise Refused(TOO_LARGE)
+        found.append((number, node))  # type: ignore[arg-type]
+        if isinstance(node, Branch):
+            left += node.numbers
+    space.spend(size)
+    return found

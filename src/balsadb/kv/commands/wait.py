@@ -1,0 +1,32 @@
+"""The words of WAIT and WAITAOF, which a node answers without the log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands.arguments import NOT_POSITIVE, take_count, take_integer, take_timeout_ms
+from balsadb.kv.protocol.errors import Refused, wrong_arity
+from balsadb.kv.protocol.reply import Refusal
+
+NODES_MAX: Final = 2**31 - 1
+_BAD_LOCAL: Final = Refusal(b"ERR value is out of range, must be between 0 and 1")
+
+
+class Copies:
+    """What a WAIT or WAITAOF asks for. Raises Refused for nonsense."""
+
+    __slots__ = ("files", "local", "others", "timeout_ms")
+
+    def __init__(self, argv: list[bytes]) -> None:
+        self.files = len(argv[0]) > len(b"WAIT")
+        """True for WAITAOF, which tells this node's disk from the others'."""
+        if len(argv) != 3 + self.files:
+            raise Refused(wrong_arity(argv[0]))
+        self.local = take_integer(argv[1], _BAD_LOCAL) if self.files else 0
+        if not 0 <= self.local <= 1:
+            raise Refused(_BAD_LOCAL)
+        self.others = take_count(argv[-2])
+        if self.others > NODES_MAX:
+            raise Refused(NOT_POSITIVE)
+        self.timeout_ms = take_timeout_ms(argv[-1])
+        """0 for ever."""

@@ -1,0 +1,118 @@
+"""The payload of a COMMANDS entry: one batch of commands of one origin.
+
+    offset  size  field
+    0       1     format version
+    1       ...   msgpack array: node, boot, sequence, list of argument vectors
+
+A transaction is flat: a header `EXEC <n> [<key> <version> ...]` followed by its n commands, or in a session
+`ONCE.EXEC <id> <sequence> <ack> <n> [<key> <version> ...]`. It is discarded when one of the watched keys has
+another version by then (rule S7). A batch is decoded once per node, when it is applied: the leader appends a
+follower's batch unread.
+
+Format 2 has one more field: the users of the commands (rule S7). It is written only for commands of users
+other than `default`, or when users are changed. So a node that knows format 1 alone serves beside newer ones
+as long as there are no users, and stops at the first entry about them instead of running it otherwise.
+
+Format 3 is the same, and says of each asker in which database. It is written as soon as the cluster's feature
+level is as high (`features.py`), and may hold every command of that level. Format 4 has the same layout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from balsadb.errors import UnknownFormat
+from balsadb.kv.protocol.batch_types import AskedBatch, Asker, Batch, SelectedBatch
+from balsadb.kv.protocol.features import ROBUST, TYPES, USERS
+
+FORMAT_VERSION: Final = ROBUST
+"""The newest version that this code writes and knows."""
+PLAIN_VERSION: Final = 1
+"""What it writes where `default` asks for everything."""
+NUMBER_MAX: Final = 2**62
+"""No node, boot or sequence may be greater."""
+EXEC: Final = b"EXEC"
+"""First word of a transaction's header."""
+ONCE: Final = b"ONCE"
+"""Name of what runs one command exactly once in a session."""
+ONCE_EXEC: Final = b"ONCE.EXEC"
+"""First word of the header of a transaction that runs exactly once in its session."""
+ASKED: Final = b"ACL.AS"
+"""First word of a read by a user other than `default`, or not in database 0: ACL.AS name born database
+command [argument ...]. In no log."""
+ASKED_WORDS: Final = 4
+"""How many words stand before the command then."""
+
+
+_ENCODER: Final = msgspec.msgpack.Encoder()
+_DECODER: Final = msgspec.msgpack.Decoder(Batch)
+_ASKED_DECODER: Final = msgspec.msgpack.Decoder(AskedBatch)
+_SELECTED_DECODER: Final = msgspec.msgpack.Decoder(SelectedBatch)
+_DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
+    PLAIN_VERSION: _DECODER,
+    USERS: _ASKED_DECODER,
+    TYPES: _SELECTED_DECODER,
+    ROBUST: _SELECTED_DECODER,
+}
+_NUMBER_BYTES: Final = {0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8}
+"""How many bytes follow the first one of a msgpack number; small numbers have none."""
+_SELECTED: Final = bytes([TYPES])
+_ROBUST: Final = bytes([ROBUST])
+_WITH_USERS: Final = bytes([USERS])
+_PLAIN: Final = bytes([PLAIN_VERSION])
+
+
+def encode_batch(
+    node: int,
+    boot: int,
+    sequence: int,
+    commands: list[list[bytes]],
+    askers: Sequence[Asker] = (),
+    level: int = 0,
+) -> bytes:
+    """Return the payload of a batch, for members that have agreed on a feature level."""
+    if level >= TYPES:
+        version = _ROBUST if level >= ROBUST else _SELECTED
+        return version + _ENCODER.encode((node, boot, sequence, commands, askers))
+    if askers:
+        named = [(asker.start, asker.count, asker.user, asker.born) for asker in askers]
+        return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))
+    return _PLAIN + _ENCODER.encode((node, boot, sequence, commands))
+
+
+def count_commands(payload: bytes) -> int:
+    """Return how many commands a payload has, as its first bytes say; 0 when they say something else.
+
+    An estimate for callers that only need the size: nothing else is read, and nothing is checked.
+    """
+    place = 2  # behind the version and the length of the outer array
+    for _ in range(3):  # node, boot, sequence
+        place += 1 + _NUMBER_BYTES.get(payload[place], 0) if place < len(payload) else 0
+    head = payload[place : place + 5]
+    if head and 0x90 <= head[0] <= 0x9F:
+        return head[0] & 0x0F
+    length = {0xDC: 2, 0xDD: 4}.get(head[0], 0) if head else 0
+    return int.from_bytes(head[1 : 1 + length], "big")
+
+
+def decode_batch(payload: bytes) -> Batch | None:
+    """Return the batch of a payload, or None when the payload is malformed (rule S4).
+
+    Raises UnknownFormat when its version is unknown.
+    """
+    if not payload:
+        return None
+    decoder = _DECODERS.get(payload[0])
+    if decoder is None:
+        raise UnknownFormat(payload[0], FORMAT_VERSION)
+    try:
+        batch: Batch = decoder.decode(memoryview(payload)[1:])
+    except msgspec.MsgspecError:
+        return None
+    in_range = (
+        0 < batch.node <= NUMBER_MAX and 0 <= batch.boot <= NUMBER_MAX and 0 < batch.sequence <= NUMBER_MAX
+    )
+    return batch if in_range else None

@@ -1,0 +1,1 @@
+"""What commands read and change: the keyspace, sessions, scripts and the change feed."""

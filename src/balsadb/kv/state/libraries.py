@@ -1,0 +1,86 @@
+"""The libraries of functions that FCALL runs.
+
+They are part of the replicated state, so a library is known to all nodes once one has loaded it. FLUSHALL
+leaves them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX, LIBRARIES_MAX
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.lua import Kept, Library
+from balsadb.lua.execution import Program
+from balsadb.lua.functions import split_library
+
+_FUNCTION_BYTES: Final = 32
+"""What a function takes besides its name and description."""
+LIBRARIES_FULL: Final = Refusal(
+    b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
+    % (LIBRARIES_MAX, LIBRARIES_BYTES_MAX)
+)
+
+
+class Libraries:
+    """All of them. They never change: a transaction makes others, which stay or not."""
+
+    def __init__(self, kept: tuple[Kept, ...] = (), read: dict[bytes, Library] | None = None) -> None:
+        """`read` are those that this process has run, by their sources. No part of the state."""
+        self.kept = kept
+        self._read = {one.source: read[one.source] for one in kept if one.source in read} if read else {}
+        self._owners = {function.name.lower(): one for one in kept for function in one.functions}
+        """By the names of functions, whose letter case does not count."""
+
+    def __contains__(self, name: bytes) -> bool:
+        """Tell whether there is a library of a name."""
+        return any(one.name == name for one in self.kept)
+
+    def find(self, function: bytes) -> Program | None:
+        """Return a function, ready to run."""
+        function = function.lower()
+        kept = self._owners.get(function)
+        if kept is None:
+            return None
+        library = self._read.get(kept.source)
+        if library is None:
+            library = self._read[kept.source] = Library(kept.source, kept=kept)
+        return next(found for name, found in library.functions.items() if name.lower() == function)
+
+    def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
+        """Return the name of a new library, and all with it. Raises Refused or LuaSyntaxError."""
+        name, _ = split_library(source)
+        if not replace and name in self:
+            raise Refused(Refusal(b"ERR Library '%b' already exists" % name))
+        return name, self.join([Library(source, is_legacy)], replace=True)
+
+    def join(self, new: Sequence[Library], replace: bool) -> Libraries:
+        """Return all libraries and new ones, which may `replace` those of their names. Raises Refused."""
+        known = set() if replace else {one.name for one in self.kept}
+        for library in new:
+            if library.kept.name in known:
+                raise Refused(Refusal(b"ERR Library %b already exists" % library.kept.name))
+            known.add(library.kept.name)
+        names = {library.kept.name for library in new}
+        stay = [one for one in self.kept if one.name not in names]
+        taken = {function.name.lower() for one in stay for function in one.functions}
+        for library in new:
+            for name in library.functions:
+                if name.lower() in taken:
+                    raise Refused(Refusal(b"ERR Function %b already exists" % name))
+                taken.add(name.lower())
+        kept = (*stay, *(library.kept for library in new))
+        if len(kept) > LIBRARIES_MAX or sum(map(_size, kept)) > LIBRARIES_BYTES_MAX:
+            raise Refused(LIBRARIES_FULL)
+        return Libraries(kept, {**self._read, **{library.kept.source: library for library in new}})
+
+    def without(self, name: bytes) -> Libraries:
+        """Return all but one."""
+        return Libraries(tuple(one for one in self.kept if one.name != name), self._read)
+
+
+def _size(kept: Kept) -> int:
+    texts = sum(len(function.name) + len(function.description or b"") for function in kept.functions)
+    return len(kept.source) + texts + _FUNCTION_BYTES * len(kept.functions)

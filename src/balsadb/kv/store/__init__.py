@@ -1,0 +1,1 @@
+"""Records by their storage keys: the write buffer and cache in front of the disk, and checkpoints."""

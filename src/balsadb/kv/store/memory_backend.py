@@ -1,0 +1,137 @@
+"""A base in memory: what checkpoints are written to in tests and behind the simulator's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from heapq import nsmallest
+
+from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.patches import read_records, whole_records
+from balsadb.kv.store.records import Record, decode_deadline, decode_record
+
+
+class MemoryBatch:
+    """An atomic write that is being put together."""
+
+    __slots__ = ("changes", "cleared", "data", "dropped", "hint_changes", "sessions")
+
+    def __init__(self) -> None:
+        self.changes: list[tuple[bytes, bytes | None]] = []
+        self.hint_changes: list[tuple[bytes, bool]] = []
+        self.sessions: list[tuple[bytes, bytes | None]] = []
+        self.cleared = False
+        self.dropped: Sequence[Range] = ()
+        self.data = b""
+
+    def put(self, key: bytes, record: bytes) -> None:
+        """Set a key to an encoded record."""
+        self.changes.append((key, record))
+
+    def remove(self, key: bytes) -> None:
+        """Take a key away, present or not."""
+        self.changes.append((key, None))
+
+    def hint(self, hint: bytes, present: bool) -> None:
+        """Set a hint at when a key is due, or take it away, present or not."""
+        self.hint_changes.append((hint, present))
+
+    def clear(self) -> None:
+        """Take all keys and hints away that are there. Comes first."""
+        self.cleared = True
+
+    def put_session(self, id: bytes, data: bytes) -> None:
+        """Set a session."""
+        self.sessions.append((id, data))
+
+    def remove_session(self, id: bytes) -> None:
+        """Take a session away, present or not."""
+        self.sessions.append((id, None))
+
+    def bookkeeping(self, data: bytes) -> None:
+        """Replace the bookkeeping."""
+        self.data = data
+
+    def drop(self, ranges: Sequence[Range]) -> None:
+        """Take ranges of names away once everything else is written."""
+        self.dropped = ranges
+
+
+class MemoryBase:
+    """Encoded records in a dict."""
+
+    def __init__(self) -> None:
+        self.records: dict[bytes, bytes] = {}
+        self.hint_set: set[bytes] = set()
+        self.stored_sessions: dict[bytes, bytes] = {}
+        self.data = b""
+        """The newest bookkeeping, encoded; empty before the first checkpoint."""
+
+    def get(self, key: bytes, /) -> Record | None:
+        """Return the record of a key, or None."""
+        return read_records([key], self._find)[0]
+
+    def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Return the records of keys, in their order."""
+        return read_records(keys, self._find)
+
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [self.records.get(key) for key in keys]
+
+    def count_present(self, keys: Sequence[bytes]) -> int:
+        """Return how many of the keys are there."""
+        return sum(key in self.records for key in keys)
+
+    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+        """Yield all records in the order of their keys' bytes."""
+        for key, data in whole_records(sorted(self.records.items())):
+            yield key, decode_record(data)
+
+    def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
+        """Return up to `count` keys from `start` on, each with its deadline or 0, and where to go on."""
+        keys = nsmallest(count + 1, (key for key in self.records if key >= start))
+        found = [(key, decode_deadline(self.records[key])) for key in keys[:count]]
+        return found, keys[count] if len(keys) > count else None
+
+    def last_key(self, end: bytes) -> bytes | None:
+        """Return the greatest key before `end`, or None."""
+        return max((key for key in self.records if key < end), default=None)
+
+    def hints(self, start: bytes, count: int) -> list[bytes]:
+        """Return up to `count` hints from `start` on, in their order."""
+        return nsmallest(count, (hint for hint in self.hint_set if hint >= start))
+
+    def sessions(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all sessions, encoded, by their ids."""
+        return iter(sorted(self.stored_sessions.items()))
+
+    def batch(self) -> MemoryBatch:
+        """Begin a write."""
+        return MemoryBatch()
+
+    def write(self, batch: MemoryBatch) -> None:
+        """Let a batch happen."""
+        if batch.cleared:
+            self.records.clear()
+            self.hint_set.clear()
+        for table, changes in ((self.records, batch.changes), (self.stored_sessions, batch.sessions)):
+            for key, data in changes:
+                if data is None:
+                    table.pop(key, None)
+                else:
+                    table[key] = data
+        for hint, present in batch.hint_changes:
+            if present:
+                self.hint_set.add(hint)
+            else:
+                self.hint_set.discard(hint)
+        for first, end in batch.dropped:
+            for key in [key for key in self.records if first <= key < end]:
+                del self.records[key]
+        self.data = batch.data
+
+    def copy(self) -> MemoryBase:
+        """Return a base with the same content that changes apart from this one."""
+        copy = MemoryBase()
+        copy.records, copy.hint_set, copy.data = dict(self.records), set(self.hint_set), self.data
+        copy.stored_sessions = dict(self.stored_sessions)
+        return copy

@@ -1,0 +1,157 @@
+"""The changes of a transaction or a script, in front of the records."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from balsadb.errors import InvariantError
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.interface import Records
+from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.pages import Page, Value
+from balsadb.kv.store.records import Record
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+
+class OverlayStore(Records):
+    """The changes of one transaction in front of a store, to be merged into it or dropped as a whole."""
+
+    def __init__(self, base: Records) -> None:
+        self._base = base
+        self._changes: dict[bytes, Cell | None] = {}
+        """What the transaction wrote; None for a key that it removed. Pages in here are its own."""
+        self._dropped: list[tuple[list[Range], int]] = []
+        """What it dropped."""
+        self._hints: dict[bytes, bool] = {}
+        """Hints that the transaction set or dropped."""
+        self._cleared = False
+        """True when the transaction took all keys away; the changes are those after that."""
+        self._grown = 0
+        """Keys that the transaction added, less those it removed."""
+        self._last_key: bytes | None = None
+        self._last: Cell | None = None
+        self._last_is_own = False
+        """The newest key, its cell, and whether that is among the changes: commands look at their key again
+        and again."""
+
+    def cell(self, key: bytes) -> Cell | None:
+        """Return where the record of a key is, or None."""
+        if key is not self._last_key:
+            is_own = len(self._changes) > 0 and key in self._changes
+            self._last = self._changes[key] if is_own else self._behind(key)
+            self._last_key, self._last_is_own = key, is_own
+        return self._last
+
+    def peek(self, key: bytes) -> Cell | None:
+        """Like `cell`, but it may hold a header."""
+        if key is self._last_key:
+            return self._last
+        return (
+            self._changes[key] if len(self._changes) > 0 and key in self._changes else self._peek_behind(key)
+        )
+
+    def _behind(self, key: bytes) -> Cell | None:
+        return None if self._cleared else self._base.cell(key)
+
+    def _peek_behind(self, key: bytes) -> Cell | None:
+        return None if self._cleared else self._base.peek(key)
+
+    def get(self, key: bytes) -> Record | None:
+        """Return the record of a key, or None."""
+        cell = self.cell(key)
+        return None if cell is None else cell.record()
+
+    def value(self, key: bytes) -> Value | None:
+        """Return the value of a key, or None."""
+        cell = self.cell(key)
+        return None if cell is None else cell.value
+
+    def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
+        """Set the record of a key."""
+        cell = self.peek(key)
+        if cell is not None and (self._last_is_own if key is self._last_key else key in self._changes):
+            cell.value, cell.index, cell.position, cell.deadline_ms = value, index, position, deadline_ms
+            return
+        if cell is None:
+            self._grown += 1
+        self._change(key, Cell(value, index, position, deadline_ms, 0))
+
+    def _change(self, key: bytes, cell: Cell | None) -> None:
+        self._changes[key] = self._last = cell
+        self._last_key, self._last_is_own = key, True
+
+    def remove(self, key: bytes) -> None:
+        """Take a key away that is present."""
+        self._grown -= 1
+        self._change(key, None)
+
+    def own(self, name: bytes, index: i64, position: i64) -> Page:
+        """Return the page of a record that is there, to be changed in place."""
+        cell = self.cell(name)
+        page = None if cell is None else cell.value
+        if cell is None or not isinstance(page, Page):
+            raise InvariantError(f"no page {name!r} to be changed")
+        if self._last_is_own:
+            cell.index, cell.position = index, position
+            return page
+        page = page.copy()
+        self._change(name, Cell(page, index, position, cell.deadline_ms, 0))
+        return page
+
+    def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
+        """Return up to `count` names from `start` on, each with its deadline or 0, and where to go on."""
+        found, upper = ([], None) if self._cleared else self._base.slice(start, count)
+        names = dict(found)
+        for name, cell in self._changes.items():
+            if name >= start and (upper is None or name < upper):
+                if cell is None:
+                    names.pop(name, None)
+                else:
+                    names[name] = cell.deadline_ms
+        some = sorted(names)
+        then = some[count] if len(some) > count else upper
+        return [(name, names[name]) for name in some[:count]], then
+
+    def drop(self, ranges: list[Range], count: int) -> None:
+        """Take away all `count` records in ranges of names that are no longer used."""
+        self._dropped.append((ranges, count))
+        self._grown -= count
+
+    def hint(self, hint: bytes, present: bool) -> None:
+        """Set or drop a hint at when a key is due."""
+        self._hints[hint] = present
+
+    def clear(self) -> None:
+        """Take all keys away."""
+        self.discard()
+        self._cleared = True
+
+    def __len__(self) -> int:
+        """Return the number of keys."""
+        return self._grown if self._cleared else len(self._base) + self._grown
+
+    def merge(self) -> None:
+        """Make the changes in the store behind."""
+        base = self._base
+        if self._cleared:
+            base.clear()
+        for key, cell in self._changes.items():
+            if cell is not None:
+                base.write(key, cell.value, cell.index, cell.position, cell.deadline_ms)
+            elif base.peek(key) is not None:
+                base.remove(key)
+        for ranges, count in self._dropped:
+            base.drop(ranges, count)
+        if len(self._hints) > 0:
+            for hint, present in self._hints.items():
+                base.hint(hint, present)
+
+    def discard(self) -> None:
+        """Forget all changes, merged or not, and be as new."""
+        self._changes.clear()
+        self._hints.clear()
+        if self._dropped:
+            self._dropped = []
+        self._cleared, self._grown, self._last_key, self._last = False, 0, None, None

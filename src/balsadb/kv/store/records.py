@@ -1,0 +1,77 @@
+"""A record, and how it stands in a state on disk and in a backup: revision, deadline if any, value."""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, TypeAlias
+
+from balsadb.errors import LocalFault
+from balsadb.kv.store.pages import Page, Value, decode_page
+
+Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
+"""A key's value with its revision: log index and position in the entry's batch of its last change.
+
+A fourth number is the deadline: at which log time in milliseconds the key expires. Keys that don't expire do
+without it, so that they take no more memory and time than if there were no expiry.
+"""
+StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
+"""The record of a string."""
+
+RECORDS_VERSION: Final = 4
+"""Newest version of the records alone, which is all that a backup takes of a state."""
+RECORDS_VERSION_WITHOUT_ROBUST: Final = 3
+"""The same where the members have not agreed on `features.ROBUST` yet."""
+RECORDS_VERSION_WITHOUT_TYPES: Final = 2
+"""The same where the members have not agreed on `features.TYPES` either."""
+
+_REVISION: Final = struct.Struct("<QI")
+_EXPIRES: Final = 1 << 31
+"""Set in a record's position when a deadline follows; no entry has that many commands."""
+_PAGE: Final = 1 << 30
+"""Set in it when the value is a page (`kv.store.pages`) and not a string."""
+_DEADLINE: Final = struct.Struct("<Q")
+_NUMBER_MAX: Final = 2**63 - 1
+"""No log gets that long, and no command sets a later deadline."""
+
+
+def deadline_of(record: Record) -> int:
+    """Return when a record expires by log time; 0 for never."""
+    return record[3] if len(record) == 4 else 0
+
+
+def encode_record(record: Record) -> bytes:
+    """Return a record as it stands on disk."""
+    value, position = record[0], record[2]
+    if isinstance(value, Page):
+        value, position = value.encode(), position | _PAGE
+    if len(record) == 3:
+        return _REVISION.pack(record[1], position) + value
+    return _REVISION.pack(record[1], position | _EXPIRES) + _DEADLINE.pack(record[3]) + value
+
+
+def decode_record(data: bytes) -> Record:
+    """Return the record of `encode_record`. Raises LocalFault when it can't be one."""
+    if len(data) < _REVISION.size:
+        raise LocalFault(f"a record of {len(data)} bytes has no revision")
+    index, position = _REVISION.unpack_from(data)
+    if index > _NUMBER_MAX:
+        raise LocalFault(f"a record is of entry {index}")
+    if position < _PAGE:
+        return data[_REVISION.size :], index, position
+    place = position & (_PAGE - 1)
+    if not position & _EXPIRES:
+        return decode_page(data[_REVISION.size :]), index, place
+    value = _REVISION.size + _DEADLINE.size
+    if len(data) < value:
+        raise LocalFault(f"a record of {len(data)} bytes has no deadline")
+    (deadline,) = _DEADLINE.unpack_from(data, _REVISION.size)
+    if deadline > _NUMBER_MAX:
+        raise LocalFault(f"a record has the deadline {deadline}")
+    return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
+
+
+def decode_deadline(data: bytes) -> int:
+    """Return the deadline of an encoded record or 0, without the work of decoding its value."""
+    if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
+        return 0
+    return deadline_of(decode_record(data))

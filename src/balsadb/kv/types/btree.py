@@ -1,0 +1,518 @@
+"""Ordered items of a collection, found by key or by position: a counted B+-tree whose nodes are pages.
+
+Every branch knows how many items are below each child. So an item's rank, the item at a rank and the item of
+a key take as many steps as the tree is high, and so does a change, which writes one leaf and, when the number
+of items changes, the branches above it.
+
+A node that grows past `LEAF_ITEMS`, `BRANCH_ITEMS` or `NODE_BYTES` is split in the middle or, where items are
+added at an end, there: so the nodes of a queue are full. A node goes when it is empty; it is never merged
+with its neighbour, which would have to be read for that (Johnson and Shasha, "B-trees with inserts and
+deletes: why free-at-empty is better than merge-at-half").
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from typing import Any, Final
+
+from balsadb.errors import InvariantError
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG, Refused
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.limits import REPLY_BYTES_MAX
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.key_encoding import page_name
+from balsadb.kv.store.pages import (
+    ITEM_BYTES,
+    PAGE_BYTES,
+    UNKNOWN,
+    Branch,
+    Collection,
+    Leaf,
+    Node,
+    Page,
+    empty_leaf,
+    make_branch,
+    make_leaf,
+    weight,
+)
+from balsadb.util.compiled import mypyc_attr
+
+LEAF_ITEMS: Final = 64
+"""Items of a leaf."""
+BRANCH_ITEMS: Final = 128
+"""Children of a branch."""
+NODE_BYTES: Final = 8 * 1024
+"""Size of a node with more than one item."""
+_REMOVED_A_LOOK: Final = 16
+"""Items in a row whose removal counts as a look at one."""
+_LARGE_BYTES: Final = 16 * 1024
+_LARGE_LOOKS: Final = 8
+"""Each time that an item has this many bytes, a look at it counts for this many more."""
+ROOT: Final = b""
+"""Stands for the name of the root, which is no page."""
+
+_PUT: Final = -1
+_INSERT: Final = -2
+_REMOVE: Final = -3
+"""Changes of items among the effects of an entry (`kv.state.checksum`)."""
+
+
+class _Absent:
+    """The type of `ABSENT`."""
+
+
+ABSENT: Final = _Absent()
+"""What a tree answers where there is no such item; a member of a set has the value None."""
+
+# An imported name is looked up each time, compiled or not.
+_left: Final = bisect_left
+_right: Final = bisect_right
+_UNKNOWN: Final = UNKNOWN
+
+_Path = list[tuple[bytes, int]]
+"""From the root on: the name of each branch, and which child comes next."""
+
+
+def looks_at(size: int) -> int:
+    """Return what a look at a key or value of a size counts for in a script."""
+    return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
+
+
+@mypyc_attr(acyclic=True, free_list_len=1)  # each command makes one
+class Tree:
+    """One tree of a collection. Before a change the collection must have come from `Keyspace.own`."""
+
+    __slots__ = ("_collection", "_space", "_which")
+
+    def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
+        self._space = space
+        self._collection = collection
+        self._which = which
+
+    def __len__(self) -> int:
+        """Return the number of items."""
+        return self._collection.roots[self._which].count
+
+    # ----------------------------------------------------------------- looking
+
+    def get(self, key: bytes) -> Any:
+        """Return the value of a key, or ABSENT. That of a set's member is None."""
+        self._space.tree_looked += looks_at(len(key))
+        node = self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            node = self._page(self._child(node, _right(node.firsts, key) - 1))
+        at = _left(node.keys, key)
+        if at == len(node.keys) or node.keys[at] != key:
+            return ABSENT
+        return node.values[at] if node.values else None
+
+    def rank(self, key: bytes) -> int:
+        """Return how many items sort before a key, present or not."""
+        self._space.tree_looked += looks_at(len(key))
+        node = self._collection.roots[self._which]
+        before = 0
+        while isinstance(node, Branch):
+            place = _right(node.firsts, key) - 1
+            for earlier in range(place):
+                before += node.counts[earlier]
+            node = self._page(self._child(node, place))
+        return before + _left(node.keys, key)
+
+    def at(self, position: int) -> tuple[bytes, Any]:
+        """Return key and value of the item at a position that there is; the key of a list's item is empty."""
+        self._space.tree_looked += 1
+        leaf, at = self._find(position)
+        return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
+
+    def chunks(self, start: int, count: int) -> Iterator[tuple[list[bytes], list[Any]]]:
+        """Yield keys and values of up to `count` items from a position on, those of one leaf at a time.
+
+        The caller tells `count_looked` what it has needed.
+        """
+        count = min(count, len(self) - start)
+        while count > 0:
+            leaf, at = self._find(start)
+            keys, values = leaf.keys[at : at + count], leaf.values[at : at + count]
+            yield keys, values
+            taken = len(keys) or len(values)
+            self._space.legacy_looked += taken
+            start += taken
+            count -= taken
+
+    def count_looked(self, count: int) -> None:
+        """Count items towards a script's limit, by a number that does not depend on pages."""
+        self._space.tree_looked += count
+
+    def all_keys(self, start: int, count: int) -> list[bytes]:
+        """Return the keys of items from a position on, however large the items are."""
+        self.count_looked(max(0, min(count, len(self) - start)))
+        return [key for keys, _ in self.chunks(start, count) for key in keys]
+
+    def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
+        """Return the keys of items from a position on. Raises Refused when no reply could hold the items."""
+        return self._range(start, count, False)[0]
+
+    def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
+        """Return their values in the same way."""
+        return self._range(start, count, False)[1]
+
+    def item_range(
+        self, start: int = 0, count: int | None = None, *, partly: bool = False
+    ) -> list[tuple[bytes, Any]]:
+        """Return keys with values in the same way, or `partly`: as many as a reply holds, at least one."""
+        keys, values = self._range(start, count, partly)
+        return list(zip(keys, values or [None] * len(keys), strict=True))
+
+    def _range(self, start: int, count: int | None, partly: bool) -> tuple[list[bytes], list[Any]]:
+        keys: list[bytes] = []
+        values: list[Any] = []
+        left = len(self) - start
+        left = left if count is None else min(left, count)
+        self.count_looked(max(0, left))
+        taken = size = 0
+        while taken < left:
+            leaf, at = self._find(start + taken)
+            size += leaf.content_bytes
+            if size > REPLY_BYTES_MAX and taken:
+                if partly:
+                    break
+                raise Refused(REPLY_TOO_LONG)  # before all of it has come into memory
+            if leaf.size > _LARGE_BYTES:
+                parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
+                self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
+            keys += leaf.keys[at : at + left - taken]
+            values += leaf.values[at : at + left - taken]
+            taken = len(keys) or len(values)
+        self._space.legacy_looked += taken
+        return keys, values
+
+    def _find(self, position: int) -> tuple[Leaf, int]:
+        node = self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            place = 0
+            for count in node.counts:
+                if position < count:
+                    break
+                position -= count
+                place += 1
+            node = self._page(self._child(node, place))
+        return node, position
+
+    def look_ahead(self, key: bytes) -> Leaf | bytes:
+        """Return the leaf where a key belongs, or the name of the first page on the way that is not in
+        memory."""
+        node = self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            name = self._child(node, _right(node.firsts, key) - 1)
+            page = self._space.store.known(name)
+            if not isinstance(page, (Leaf, Branch)):
+                return name
+            node = page
+        return node
+
+    def look_ahead_at(self, position: int) -> tuple[Leaf | bytes, int]:
+        """Do the same for the item at a position that there is; also return its position in the leaf."""
+        node = self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            place = 0
+            while position >= node.counts[place]:
+                position -= node.counts[place]
+                place += 1
+            name = self._child(node, place)
+            page = self._space.store.known(name)
+            if not isinstance(page, (Leaf, Branch)):
+                return name, 0
+            node = page
+        return node, position
+
+    # ---------------------------------------------------------------- changing
+
+    def put(self, key: bytes, value: Any) -> Any:
+        """Set the value of a key; return the former one, or ABSENT. An equal number stays as it is."""
+        self._space.effects.append((_PUT, key, value))
+        path, name, leaf = self._path_to(key)
+        at = _left(leaf.keys, key)
+        if at == len(leaf.keys) or leaf.keys[at] != key:
+            self._insert(path, name, at, key, value)
+            return ABSENT
+        if isinstance(value, float) and leaf.values[at] == value:
+            return leaf.values[at]
+        return self._replace(path, name, at, value)
+
+    def add(self, key: bytes) -> bool:
+        """Add a member to a tree without values; tell whether it is new."""
+        path, name, leaf = self._path_to(key)
+        at = _left(leaf.keys, key)
+        if at < len(leaf.keys) and leaf.keys[at] == key:
+            return False
+        self._space.effects.append((_PUT, key, None))
+        self._insert(path, name, at, key, None)
+        return True
+
+    def pop(self, key: bytes) -> Any:
+        """Take a key away; return its value, or ABSENT when there is no such key."""
+        path, name, leaf = self._path_to(key)
+        at = _left(leaf.keys, key)
+        if at == len(leaf.keys) or leaf.keys[at] != key:
+            return ABSENT
+        value = leaf.values[at] if leaf.values else None
+        self._space.effects.append((_REMOVE, key, 1))
+        self._cut_out(path, name, at, 1)
+        return value
+
+    def insert(self, position: int, value: Any) -> None:
+        """Insert an item of a list before the one at a position, or behind the last one."""
+        self._space.tree_looked += 1
+        path, name, _, at = self._path_at(position)
+        self._space.effects.append((_INSERT, position, value))
+        self._insert(path, name, at, None, value)
+
+    def replace(self, position: int, value: Any) -> Any:
+        """Set the value of the item at a position; return the former one."""
+        self._space.tree_looked += 1
+        path, name, _, at = self._path_at(position)
+        self._space.effects.append((_PUT, position, value))
+        return self._replace(path, name, at, value)
+
+    def take(self, position: int) -> Any:
+        """Take the item at a position away; return its value."""
+        path, name, leaf, at = self._path_at(position)
+        value = leaf.values[at]
+        self._space.tree_looked += 1
+        self._space.legacy_looked += 1 + len(path)  # a look at it, and another one to remove it
+        self._space.effects.append((_REMOVE, position, 1))
+        self._cut_out(path, name, at, 1)
+        return value
+
+    def remove(self, position: int, count: int = 1) -> None:
+        """Take items away, from a position on."""
+        self.count_looked(max(0, count) // _REMOVED_A_LOOK)
+        self._space.effects.append((_REMOVE, position, count))
+        while count > 0:
+            path, name, leaf, at = self._path_at(position)
+            some = min(count, leaf.count - at)
+            self._cut_out(path, name, at, some)
+            count -= some
+
+    # ------------------------------------------------------------------- inside
+
+    def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
+        self._space.tree_looked += looks_at(len(key))
+        path: _Path = []
+        name, node = ROOT, self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            place = _right(node.firsts, key) - 1
+            path.append((name, place))
+            name = self._child(node, place)
+            node = self._page(name)
+        return path, name, node
+
+    def _path_at(self, position: int) -> tuple[_Path, bytes, Leaf, int]:
+        path: _Path = []
+        name, node = ROOT, self._collection.roots[self._which]
+        while isinstance(node, Branch):
+            place, last = 0, len(node.counts) - 1
+            while place < last and position >= node.counts[place]:
+                position -= node.counts[place]
+                place += 1
+            path.append((name, place))
+            name = self._child(node, place)
+            node = self._page(name)
+        return path, name, node, position
+
+    def _insert(self, path: _Path, name: bytes, at: int, key: bytes | None, value: Any) -> None:
+        """Insert an item into a leaf. None stands for no key, or no value."""
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        leaf.insert(at, key, value)
+        self._edited(name, leaf, size, patchable)
+        for parent, place in path:
+            self._own_branch(parent).counts[place] += 1
+        if leaf.count > LEAF_ITEMS or leaf.size > NODE_BYTES:
+            self._split(path, name, at)
+
+    def _replace(self, path: _Path, name: bytes, at: int, value: Any) -> Any:
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        former = leaf.replace(at, value)
+        self._edited(name, leaf, size, patchable)
+        if leaf.size > NODE_BYTES:
+            self._split(path, name, leaf.count // 2)
+        return former
+
+    def _cut_out(self, path: _Path, name: bytes, at: int, count: int) -> None:
+        """Take some items out of a leaf, and the nodes that are empty then."""
+        leaf = self._own_leaf(name)
+        size, patchable = leaf.size, leaf.patchable
+        leaf.delete(at, count)
+        self._edited(name, leaf, size, patchable)
+        for parent, place in path:
+            self._own_branch(parent).counts[place] -= count
+        if not leaf.count and path:
+            self._prune(path, name)
+
+    def _prune(self, path: _Path, name: bytes) -> None:
+        """Take away an empty node, and each branch above it that has no other child."""
+        while True:
+            self._drop(name)
+            name, place = path.pop()
+            branch = self._own_branch(name)
+            branch.patchable = False
+            first = branch.firsts[place] if branch.firsts else b""
+            del branch.numbers[place], branch.counts[place], branch.firsts[place : place + 1]
+            branch.names = branch.names[:place] + branch.names[place + 1 :]
+            self._grow(name, branch, -ITEM_BYTES - len(first))
+            if place == 0 and branch.firsts:
+                self._grow(name, branch, -len(branch.firsts[0]))
+                branch.firsts[0] = b""
+            if branch.numbers or not path:
+                break
+        if not name:
+            self._lower(branch)
+
+    def _lower(self, root: Branch) -> None:
+        """Put the only child in the place of the root, unless it would soon be split again."""
+        if not root.numbers:
+            self._set_root(empty_leaf())
+        elif len(root.numbers) == 1:
+            name = self._name(root.numbers[0])
+            child = self._page(name)
+            items = len(child.numbers) if isinstance(child, Branch) else child.count
+            if items <= (BRANCH_ITEMS if isinstance(child, Branch) else LEAF_ITEMS) // 2:
+                self._drop(name)
+                self._set_root(child.copy())
+
+    def _split(self, path: _Path, name: bytes, at: int) -> None:
+        """Split a node that has grown too large, where an item or a child was inserted at `at`."""
+        while True:
+            node = self._own(name)
+            count = len(node.numbers) if isinstance(node, Branch) else node.count
+            if count < 2:
+                return
+            middle = count - 1 if at >= count - 1 else 1 if at == 0 else count // 2
+            left, right, first = _halves(node, middle)
+            if not name:
+                numbers = [self._add(left), self._add(right)]
+                firsts = [b"", first] if first is not None else []
+                self._set_root(make_branch(numbers, firsts, [left.count, right.count]))
+                return
+            self._space.write_page(name, left)
+            name, place = path.pop()
+            branch = self._own_branch(name)
+            branch.patchable = False
+            at = place + 1
+            branch.numbers.insert(at, self._add(right))
+            branch.names = [*branch.names[:at], b"", *branch.names[at:]] if branch.names else []
+            branch.counts[place:at] = [left.count, right.count]
+            if first is not None:
+                branch.firsts.insert(at, first)
+            self._grow(name, branch, ITEM_BYTES + len(first or b""))
+            if len(branch.numbers) <= BRANCH_ITEMS and branch.size <= NODE_BYTES:
+                return
+
+    # -------------------------------------------------------------------- pages
+
+    def _name(self, number: int) -> bytes:
+        return page_name(self._space.generation, self._collection.birth, number)
+
+    def _child(self, branch: Branch, place: int) -> bytes:
+        """Return the name of a child. It is kept, because a new one must be hashed and compared."""
+        generation, birth = self._space.generation, self._collection.birth
+        if not branch.names or branch.generation != generation or branch.birth != birth:
+            branch.names, branch.generation, branch.birth = [b""] * len(branch.numbers), generation, birth
+        name = branch.names[place]
+        if not name:
+            name = branch.names[place] = self._name(branch.numbers[place])
+        return name
+
+    def _page(self, name: bytes) -> Node:
+        self._space.legacy_looked += 1
+        page = self._space.page(name)
+        if isinstance(page, (Leaf, Branch)):  # compiled, a union here is made anew each time
+            return page
+        raise InvariantError(f"page {name!r} of collection {self._collection.birth} is missing")
+
+    def _own(self, name: bytes) -> Node:
+        """Return a node that may be changed."""
+        if not name:
+            return self._collection.roots[self._which]
+        node = self._space.own_page(name)
+        assert isinstance(node, (Leaf, Branch))
+        return node
+
+    def _own_leaf(self, name: bytes) -> Leaf:
+        node = self._own(name)
+        assert isinstance(node, Leaf)
+        return node
+
+    def _own_branch(self, name: bytes) -> Branch:
+        node = self._own(name)
+        assert isinstance(node, Branch)
+        return node
+
+    def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
+        """Note that a leaf has changed, which had a size, and was `patchable` or not."""
+        if self._collection.item_bytes != _UNKNOWN:
+            self._collection.item_bytes += leaf.size - size
+        if not name:
+            self._collection.size += leaf.size - size
+        elif patchable and not leaf.patchable:
+            self._space.count_whole(leaf)
+
+    def _grow(self, name: bytes, node: Page, size: int) -> None:
+        node.size += size
+        if not name:
+            self._collection.size += size
+
+    def _set_root(self, node: Node) -> None:
+        self._collection.size += node.size - self._collection.roots[self._which].size
+        self._collection.roots[self._which] = node
+        node.patchable = False
+
+    def _add(self, node: Node) -> int:
+        """Give a new page to a node; return its number."""
+        collection = self._collection
+        if not collection.birth:
+            collection.birth = self._space.bear()
+        if not collection.pages and self._space.level >= ROBUST:
+            collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
+        number = collection.next_number
+        collection.next_number += 1
+        collection.pages += 1
+        self._space.write_page(self._name(number), node)
+        self._space.count_pages(1)
+        return number
+
+    def _drop(self, name: bytes) -> None:
+        self._space.records.remove(name)
+        self._space.count_pages(-1)
+        self._collection.pages -= 1
+        if not self._collection.pages:
+            self._collection.item_bytes = _UNKNOWN
+
+
+def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:
+    """Return both halves of a node, and before which key the second begins; None in the tree of a list."""
+    if isinstance(node, Leaf):
+        keys, values = node.keys, node.values
+        left = make_leaf(keys[:middle], values[:middle])
+        first = _shortest_between(keys[middle - 1], keys[middle]) if keys else None
+        return left, make_leaf(keys[middle:], values[middle:]), first
+    numbers, firsts, counts = node.numbers, node.firsts, node.counts
+    lower = make_branch(numbers[:middle], firsts[:middle], counts[:middle])
+    first = firsts[middle] if firsts else None
+    upper = make_branch(numbers[middle:], [b"", *firsts[middle + 1 :]] if firsts else [], counts[middle:])
+    return lower, upper, first
+
+
+def _shortest_between(lower: bytes, upper: bytes) -> bytes:
+    """Return the shortest beginning of `upper` that sorts behind `lower`: a member may have megabytes."""
+    low, high = 0, min(len(lower), len(upper))
+    while low < high:  # the length of what both begin with
+        middle = (low + high + 1) // 2
+        if lower[:middle] == upper[:middle]:
+            low = middle
+        else:
+            high = middle - 1
+    return upper[: low + 1]

@@ -1,0 +1,111 @@
+"""A hash: fields with values, in the order of the fields' bytes.
+
+The first tree has the fields. A field that expires has `[value, deadline]` in the place of its value; and the
+second tree, which exists as soon as a field has ever expired, has a key for each of them: the deadline, 8
+big endian, and the field. What is due by log time is absent, removed or not (rule S6). The key has a hint at
+each of these moments, and `take_due` removes what is due then.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, Final
+
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
+from balsadb.kv.types.btree import ABSENT, Tree
+
+FIELDS, DEADLINES = 0, 1
+"""Which tree is which."""
+_DEADLINE: Final = struct.Struct(">Q")
+
+
+class Hash:
+    """One hash, as it is by log time."""
+
+    __slots__ = ("_collection", "_space", "tree")
+
+    def __init__(self, space: RecordSpace, collection: Collection) -> None:
+        self._space = space
+        self._collection = collection
+        self.tree = Tree(space, collection, FIELDS)
+
+    @property
+    def expires(self) -> bool:
+        """Tell whether any field may expire."""
+        return len(self._collection.roots) > DEADLINES
+
+    def __len__(self) -> int:
+        """Return how many fields are there."""
+        due = 0
+        if self.expires:
+            due = Tree(self._space, self._collection, DEADLINES).rank(
+                _DEADLINE.pack(self._space.log_time_ms + 1)
+            )
+        return len(self.tree) - due
+
+    def get(self, field: bytes) -> bytes | None:
+        """Return the value of a field, or None."""
+        return self._value(self.tree.get(field))
+
+    def deadline(self, field: bytes) -> int | None:
+        """Return when a field expires, 0 for never; None when there is no such field."""
+        found = self.tree.get(field)
+        if self._value(found) is None:
+            return None
+        return found[1] if type(found) is list else 0
+
+    def _value(self, found: Any) -> bytes | None:
+        if found is ABSENT:
+            return None
+        if type(found) is bytes:
+            return found
+        return None if self._space.is_due(found[1]) else found[0]
+
+    def items(self) -> list[tuple[bytes, bytes]]:
+        """Return all fields with their values."""
+        items = self.tree.item_range()
+        if not self.expires:
+            return items
+        return [(field, value) for field, found in items if (value := self._value(found)) is not None]
+
+    def put(self, field: bytes, value: bytes, deadline_ms: int = 0) -> bool:
+        """Set a field, which expires at a deadline or never; tell whether it is new."""
+        former = self.tree.put(field, [value, deadline_ms] if deadline_ms else value)
+        new = self._value(former) is None
+        if type(former) is list:
+            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
+        if deadline_ms:
+            if not self.expires:
+                self._collection.roots.append(empty_leaf())
+                self._collection.measure()
+            Tree(self._space, self._collection, DEADLINES).add(_DEADLINE.pack(deadline_ms) + field)
+        return new
+
+    def pop(self, field: bytes) -> bytes | None:
+        """Take a field away; return its value, or None when it was not there."""
+        former = self.tree.pop(field)
+        if type(former) is list:
+            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
+        return self._value(former)
+
+    def take_due(self, now_ms: int, limit: int) -> int:
+        """Remove up to `limit` fields that are due; return the next deadline, or 0 when there is none."""
+        due = Tree(self._space, self._collection, DEADLINES)
+        for key, _ in due.item_range(0, min(limit, due.rank(_DEADLINE.pack(now_ms + 1))), partly=True):
+            self.tree.pop(key[_DEADLINE.size :])
+            due.pop(key)
+        return self.next_deadline
+
+    @property
+    def next_deadline(self) -> int:
+        """When the first field expires; 0 when none does."""
+        if not self.expires:
+            return 0
+        due = Tree(self._space, self._collection, DEADLINES)
+        return int(_DEADLINE.unpack_from(due.at(0)[0])[0]) if len(due) else 0
+
+
+def has_deadlines(value: Value) -> bool:
+    """Tell whether a value is a hash whose fields may expire."""
+    return isinstance(value, Collection) and value.kind == HASH and len(value.roots) > DEADLINES

@@ -1,0 +1,192 @@
+"""Counting different elements in 12 KiB at most, whatever their number: HyperLogLog as Redis has it.
+
+The value is a string with Redis' own layout, so that sketches can be copied from there: a header of 16 bytes,
+and 16,384 registers. *Dense* they have 6 bits each. *Sparse* they are runs of equal ones, which is what a
+sketch of few elements is stored as:
+
+    00nnnnnn            n+1 registers are 0
+    01nnnnnn nnnnnnnn   the same for more
+    1vvvvvnn            n+1 registers are v+1
+
+The hash is MurmurHash64A, and the count is estimated as in Ertl's "New cardinality estimation algorithms
+for HyperLogLog sketches" (2017), so that numbers are the same as there.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Final
+
+from balsadb.kv.protocol.numbers import INTEGER_MAX
+
+REGISTERS: Final = 1 << 14
+_HEADER_BYTES: Final = 16
+_DENSE: Final = b"HYLL\x00"
+_SPARSE: Final = b"HYLL\x01"
+_NOT_COUNTED: Final = b"\x00" * 10 + b"\x80"
+"""The rest of a header: there is no cached count."""
+_DENSE_BYTES: Final = _HEADER_BYTES + REGISTERS * 6 // 8
+_SPARSE_BYTES_MAX: Final = 3_000
+_SPARSE_RANK_MAX: Final = 32
+_RUN: Final = re.compile(rb"\x00+|([^\x00])\1{0,3}", re.DOTALL)
+_RANKS: Final = 64 - 14
+_MASK: Final = 2**64 - 1
+_MIX: Final = 0xC6A4A7935BD1E995
+_SEED: Final = 0xADC83B19
+_ALPHA: Final = 0.721347520444481703680
+"""Half of 1 / ln 2."""
+
+
+def is_sketch(value: bytes) -> bool:
+    """Tell whether a string looks like a sketch."""
+    if value.startswith(_DENSE):
+        return len(value) == _DENSE_BYTES
+    return len(value) >= _HEADER_BYTES and value.startswith(_SPARSE)
+
+
+def registers_of(value: bytes | None) -> bytearray | None:
+    """Return the registers of a sketch, a byte for each; None when it is corrupted."""
+    if value is None:
+        return bytearray(REGISTERS)
+    return _unpack(value) if value.startswith(_DENSE) else _expand(value)
+
+
+def sketch_of(registers: bytearray) -> bytes:
+    """Return the string of a sketch."""
+    if REGISTERS - registers.count(0) < _SPARSE_BYTES_MAX and max(registers) <= _SPARSE_RANK_MAX:
+        runs = _compress(registers)
+        if len(runs) + _HEADER_BYTES <= _SPARSE_BYTES_MAX:
+            return _SPARSE + _NOT_COUNTED + runs
+    return _DENSE + _NOT_COUNTED + _pack(registers)
+
+
+def _expand(value: bytes) -> bytearray | None:
+    registers = bytearray()
+    at = _HEADER_BYTES
+    while at < len(value):
+        code = value[at]
+        if code & 0x80:
+            registers += bytes([(code >> 2 & 31) + 1]) * ((code & 3) + 1)
+        elif code & 0x40:
+            if at + 1 == len(value):
+                return None
+            at += 1
+            registers += bytes(((code & 63) << 8 | value[at]) + 1)
+        else:
+            registers += bytes(code + 1)
+        if len(registers) > REGISTERS:
+            return None
+        at += 1
+    return registers if len(registers) == REGISTERS else None
+
+
+def _compress(registers: bytearray) -> bytes:
+    runs = bytearray()
+    for run in _RUN.finditer(registers):
+        more = run.end() - run.start() - 1
+        rank = registers[run.start()]
+        if rank:
+            runs.append(0x80 | rank - 1 << 2 | more)
+        elif more < 64:
+            runs.append(more)
+        else:
+            runs += bytes((0x40 | more >> 8, more & 255))
+    return bytes(runs)
+
+
+def _table(shift: int, mask: int = 255) -> bytes:
+    """Return what `translate` takes to shift every byte left, or right with a negative number."""
+    return bytes([(byte << shift if shift > 0 else byte >> -shift) & mask for byte in range(256)])
+
+
+_LEFT: Final[dict[int, bytes]] = {shift: _table(shift) for shift in (2, 4, 6)}
+_LEFT_6: Final[dict[int, bytes]] = {shift: _table(shift, 63) for shift in (0, 2, 4)}
+_RIGHT: Final[dict[int, bytes]] = {shift: _table(-shift) for shift in (2, 4, 6)}
+
+
+def _either(one: bytes | bytearray, other: bytes | bytearray) -> bytes:
+    """Return the bits that any of two strings of a length has."""
+    both = int.from_bytes(one, "little") | int.from_bytes(other, "little")
+    return both.to_bytes(len(one), "little")
+
+
+def _unpack(value: bytes) -> bytearray:
+    """Make four registers of every three bytes, all first ones at once and so on."""
+    first, second, third = [value[_HEADER_BYTES + place :: 3] for place in range(3)]
+    registers = bytearray(REGISTERS)
+    registers[0::4] = first.translate(_LEFT_6[0])
+    registers[1::4] = _either(first.translate(_RIGHT[6]), second.translate(_LEFT_6[2]))
+    registers[2::4] = _either(second.translate(_RIGHT[4]), third.translate(_LEFT_6[4]))
+    registers[3::4] = third.translate(_RIGHT[2])
+    return registers
+
+
+def _pack(registers: bytearray) -> bytes:
+    first, second, third, fourth = [registers[place::4] for place in range(4)]
+    packed = bytearray(_DENSE_BYTES - _HEADER_BYTES)
+    packed[0::3] = _either(first, second.translate(_LEFT[6]))
+    packed[1::3] = _either(second.translate(_RIGHT[2]), third.translate(_LEFT[4]))
+    packed[2::3] = _either(third.translate(_RIGHT[4]), fourth.translate(_LEFT[2]))
+    return bytes(packed)
+
+
+def add(registers: bytearray, element: bytes) -> bool:
+    """Count an element; tell whether a register has changed."""
+    hashed = _murmur(element)
+    place, rest = hashed % REGISTERS, hashed >> 14 | 1 << _RANKS
+    rank = (rest & -rest).bit_length()
+    if registers[place] >= rank:
+        return False
+    registers[place] = rank
+    return True
+
+
+def estimate(registers: bytearray) -> int:
+    """Return about how many different elements were counted."""
+    counts = [registers.count(rank) for rank in range(64)]
+    total = REGISTERS * _tau((REGISTERS - counts[_RANKS + 1]) / REGISTERS)
+    for rank in range(_RANKS, 0, -1):
+        total = 0.5 * (total + counts[rank])
+    total += REGISTERS * _sigma(counts[0] / REGISTERS)
+    if not total:  # every register is full: only a string that was SET has that
+        return INTEGER_MAX
+    return math.floor(_ALPHA * REGISTERS * REGISTERS / total + 0.5)
+
+
+def _tau(value: float) -> float:
+    if value in (0.0, 1.0):
+        return 0.0
+    factor, result = 1.0, 1.0 - value
+    while True:
+        value = math.sqrt(value)
+        former, factor = result, factor * 0.5
+        result -= (1.0 - value) * (1.0 - value) * factor
+        if result == former:
+            return result / 3.0
+
+
+def _sigma(value: float) -> float:
+    if value == 1.0:
+        return math.inf
+    factor, result = 1.0, value
+    while True:
+        value *= value
+        former = result
+        result += value * factor
+        factor += factor
+        if result == former:
+            return result
+
+
+def _murmur(data: bytes) -> int:
+    hashed = _SEED ^ len(data) * _MIX & _MASK
+    whole = len(data) & ~7
+    for at in range(0, whole, 8):
+        part = int.from_bytes(data[at : at + 8], "little") * _MIX & _MASK
+        part = (part ^ part >> 47) * _MIX & _MASK
+        hashed = (hashed ^ part) * _MIX & _MASK
+    if whole < len(data):
+        hashed = (hashed ^ int.from_bytes(data[whole:], "little")) * _MIX & _MASK
+    hashed = (hashed ^ hashed >> 47) * _MIX & _MASK
+    return hashed ^ hashed >> 47

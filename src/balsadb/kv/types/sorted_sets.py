@@ -1,0 +1,79 @@
+"""A sorted set: members with scores, found by member and by rank.
+
+The first tree has the members with their scores. The second has no values: its keys are a score, in 8
+bytes that sort as it does, and the member behind it (`scores`).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.protocol.scores import SCORE_BYTES, score_of, score_prefix
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.key_encoding import end_of
+from balsadb.kv.store.pages import Collection
+from balsadb.kv.types.btree import ABSENT, Tree
+
+TREES: Final = 2
+
+
+class Ranking:
+    """One sorted set."""
+
+    __slots__ = ("members", "ranks")
+
+    def __init__(self, space: RecordSpace, collection: Collection) -> None:
+        self.members = Tree(space, collection, 0)
+        self.ranks = Tree(space, collection, 1)
+
+    def __len__(self) -> int:
+        """Return the number of members."""
+        return len(self.members)
+
+    def score(self, member: bytes) -> float | None:
+        """Return the score of a member, or None."""
+        found = self.members.get(member)
+        return None if found is ABSENT else found
+
+    def rank(self, member: bytes) -> int | None:
+        """Return how many members sort before one, or None."""
+        score = self.score(member)
+        return None if score is None else self.ranks.rank(score_prefix(score) + member)
+
+    def put(self, member: bytes, score: float) -> float | None:
+        """Set the score of a member; return the former one, or None."""
+        former = self.members.put(member, score)
+        if former is ABSENT:
+            self.ranks.add(score_prefix(score) + member)
+            return None
+        if former != score:
+            self.ranks.pop(score_prefix(former) + member)
+            self.ranks.add(score_prefix(score) + member)
+        return former  # type: ignore[no-any-return]
+
+    def pop(self, member: bytes) -> float | None:
+        """Take a member away; return its score, or None."""
+        former = self.members.pop(member)
+        if former is ABSENT:
+            return None
+        self.ranks.pop(score_prefix(former) + member)
+        return former  # type: ignore[no-any-return]
+
+    def cut_out(self, start: int, found: list[tuple[bytes, float]]) -> None:
+        """Take the members away that `by_rank` has found from a rank on."""
+        self.ranks.remove(start, len(found))
+        for member, _ in found:
+            self.members.pop(member)
+
+    def names_by_rank(self, start: int, count: int) -> list[bytes]:
+        """Return the members of some ranks."""
+        return [key[SCORE_BYTES:] for key in self.ranks.key_range(start, count)]
+
+    def by_rank(self, start: int, count: int) -> list[tuple[bytes, float]]:
+        """Return the members of some ranks with their scores."""
+        return [(key[SCORE_BYTES:], score_of(key)) for key in self.ranks.key_range(start, count)]
+
+    def below(self, score: float, included: bool) -> int:
+        """Return how many members have a lower score, or the same where that is included."""
+        prefix = score_prefix(score)
+        return self.ranks.rank(end_of(prefix) if included else prefix)

@@ -1,0 +1,331 @@
+"""A stream: entries by their ids, and groups of consumers that share them.
+
+An id is two numbers of 64 bits, kept as 16 bytes that sort as it does. The first tree has the entries,
+whose value is a list of fields and values in turn. Each group has two trees more: what is pending by id, with
+`[consumer, when delivered, how often]`, and the same ids behind the name of their consumer.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import TYPE_CHECKING, Any, Final
+
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.store.pages import Collection, empty_leaf, weight
+from balsadb.kv.types.btree import ABSENT, Tree
+
+if TYPE_CHECKING:
+    from balsadb.kv.store.database_view import RecordSpace
+
+_ID: Final = struct.Struct(">QQ")
+_LENGTH: Final = struct.Struct(">I")
+PART_MAX: Final = 2**64 - 1
+NODE_ENTRIES: Final = 100
+"""Entries that Redis keeps in a node of its tree. Approximate trimming removes whole nodes."""
+_NAMES_A_LOOK: Final = 16
+"""Groups or consumers whose names are compared in the time of a look at an item."""
+FIRST: Final = bytes(_ID.size)
+LAST: Final = b"\xff" * _ID.size
+
+Entry = tuple[bytes, list[bytes]]
+"""Id, and fields with values."""
+
+_LAST, _DELETED, _ADDED, _GROUPS = range(4)
+"""Places in `Collection.extra`: newest id, greatest id deleted, entries ever added, groups."""
+NAME, DELIVERED, READ, ROOT, CONSUMERS = range(5)
+"""Places in a group: its name, last id delivered, how many entries were added up to it or -1 where that is
+not known, first of its trees, consumers."""
+WHO, SEEN, ACTIVE, PENDING = range(4)
+"""Places in a consumer: its name, when it asked last, when it got something last, how much is pending."""
+
+
+def make_id(millis: int, number: int) -> bytes:
+    """Return an id."""
+    return _ID.pack(millis, number)
+
+
+def split_id(id: bytes) -> tuple[int, int]:
+    """Return both numbers of an id."""
+    millis, number = _ID.unpack(id)
+    return millis, number
+
+
+def show_id(id: bytes) -> bytes:
+    """Return an id as clients see it."""
+    return b"%d-%d" % _ID.unpack(id)
+
+
+def parse_id(text: bytes, missing: int) -> bytes | None:
+    """Return the id of a text, whose second number may be missing; None for nonsense."""
+    first, dash, second = text.partition(b"-")
+    millis = _part(first)
+    number = _part(second) if dash else missing
+    return None if millis is None or number is None else _ID.pack(millis, number)
+
+
+def _part(text: bytes) -> int | None:
+    if not text.isdigit() or len(text) > 20 or (text[:1] == b"0" and len(text) > 1 and integer(text) is None):
+        return None
+    value = int(text)
+    return value if value <= PART_MAX else None
+
+
+def next_id(id: bytes) -> bytes | None:
+    """Return the id right behind one, or None."""
+    value = int.from_bytes(id, "big") + 1
+    return value.to_bytes(_ID.size, "big") if value < 1 << 128 else None
+
+
+def previous_id(id: bytes) -> bytes | None:
+    """Return the id right before one, or None."""
+    value = int.from_bytes(id, "big")
+    return (value - 1).to_bytes(_ID.size, "big") if value else None
+
+
+def begin(collection: Collection) -> None:
+    """Make a new collection a stream without entries."""
+    collection.extra = [FIRST, FIRST, 0, []]
+    collection.measure()
+
+
+def outline(collection: Collection) -> list[Any]:
+    """Return what a stream keeps besides its trees; of the consumers, who may be many, only their number."""
+    groups = collection.extra[_GROUPS]
+    places = [[group[NAME], group[DELIVERED], group[READ], len(group[CONSUMERS])] for group in groups]
+    return [*collection.extra[:_GROUPS], places]
+
+
+class Stream:
+    """One stream."""
+
+    __slots__ = ("_collection", "_space", "entries")
+
+    def __init__(self, space: RecordSpace, collection: Collection) -> None:
+        self._space = space
+        self._collection = collection
+        self.entries = Tree(space, collection, 0)
+
+    def __len__(self) -> int:
+        """Return the number of entries."""
+        return len(self.entries)
+
+    @property
+    def last(self) -> bytes:
+        """The newest id that was ever given."""
+        found: bytes = self._collection.extra[_LAST]
+        return found
+
+    @last.setter
+    def last(self, id: bytes) -> None:
+        self._collection.extra[_LAST] = id
+
+    @property
+    def deleted(self) -> bytes:
+        """The greatest id that was deleted."""
+        found: bytes = self._collection.extra[_DELETED]
+        return found
+
+    @deleted.setter
+    def deleted(self, id: bytes) -> None:
+        self._collection.extra[_DELETED] = id
+
+    @property
+    def added(self) -> int:
+        """How many entries were ever added."""
+        found: int = self._collection.extra[_ADDED]
+        return found
+
+    @added.setter
+    def added(self, count: int) -> None:
+        self._collection.extra[_ADDED] = count
+
+    @property
+    def first(self) -> bytes:
+        """The id of the oldest entry, or `FIRST` when there is none."""
+        return self.entries.at(0)[0] if len(self) else FIRST
+
+    def has_gaps(self, id: bytes) -> bool:
+        """Tell whether an entry from an id on may have been deleted from among the others."""
+        return bool(self.deleted != FIRST and len(self) and self.first <= self.deleted and id <= self.deleted)
+
+    def count_up_to(self, id: bytes) -> int:
+        """Return how many entries were ever added up to an id, or -1 where that is not known."""
+        if not self.added:
+            return 0
+        if id >= self.last or not len(self):
+            return self.added if id <= self.last else -1
+        first = self.first
+        if id > first or (self.deleted != FIRST and self.deleted >= first):
+            return -1
+        return self.added - len(self) + (id == first)
+
+    @property
+    def groups(self) -> list[list[Any]]:
+        """All groups; see `NAME` and its like."""
+        found: list[list[Any]] = self._collection.extra[_GROUPS]
+        return found
+
+    def add(self, id: bytes, fields: list[bytes]) -> None:
+        """Add an entry, whose id is greater than all before."""
+        self.entries.put(id, fields)
+        self.last = id
+        self.added += 1
+
+    def delete(self, id: bytes) -> bool:
+        """Delete an entry; tell whether it was there."""
+        if self.entries.pop(id) is ABSENT:
+            return False
+        self.deleted = max(self.deleted, id)
+        return True
+
+    def trim(self, count: int) -> int:
+        """Delete the oldest entries; return how many."""
+        count = min(count, len(self))
+        if count > 0:
+            self.entries.remove(0, count)
+        return max(count, 0)
+
+    def whole_nodes(self, count: int, more: int = 0) -> int:
+        """Return how many of the oldest entries, up to a count, fill nodes as Redis has them.
+
+        There will be `more` entries by then.
+        """
+        size = len(self) + more
+        if count >= size:
+            return size
+        oldest = NODE_ENTRIES - (self.added + more - size) % NODE_ENTRIES
+        return 0 if count < oldest else count - (count - oldest) % NODE_ENTRIES
+
+    def between(
+        self, first: bytes, last: bytes, count: int, backwards: bool = False, *, partly: bool = False
+    ) -> list[Entry]:
+        """Return up to `count` entries from one id to another, both included; see `Tree.item_range`."""
+        start, behind = self.entries.rank(first), next_id(last)
+        end = len(self) if behind is None else self.entries.rank(behind)
+        size = min(count, max(0, end - start))
+        if not backwards:
+            return self.entries.item_range(start, size, partly=partly)
+        return self.entries.item_range(end - size, size)[::-1]
+
+    def find_group(self, name: bytes) -> Group | None:
+        """Return a group, or None."""
+        self.entries.count_looked(len(self.groups) // _NAMES_A_LOOK)
+        for group in self.groups:
+            if group[NAME] == name:
+                return Group(self._space, self._collection, group)
+        return None
+
+    def make_group(self, name: bytes, delivered: bytes, read: int) -> None:
+        """Make a group."""
+        roots = self._collection.roots
+        used = {group[ROOT] for group in self.groups}
+        root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
+        if root == len(roots):
+            roots += [empty_leaf(), empty_leaf()]
+        self.groups.append([name, delivered, read, root, []])
+        self._collection.measure()
+
+    def drop_group(self, group: Group) -> None:
+        """Take a group away."""
+        group.pending.remove(0, len(group.pending))
+        group.by_consumer.remove(0, len(group.by_consumer))
+        self.groups.remove(group.plain)
+        self._collection.measure()
+
+
+class Group:
+    """One group of consumers."""
+
+    __slots__ = ("_collection", "by_consumer", "pending", "plain")
+
+    def __init__(self, space: RecordSpace, collection: Collection, plain: list[Any]) -> None:
+        self._collection = collection
+        self.plain = plain
+        """As it stands in the stream; see `NAME` and its like."""
+        self.pending = Tree(space, collection, plain[ROOT])
+        """By id."""
+        self.by_consumer = Tree(space, collection, plain[ROOT] + 1)
+
+    def advance(self, stream: Stream, entries: list[Entry]) -> None:
+        """Note that entries behind the last one were delivered."""
+        for id, _ in entries:
+            if self.plain[READ] >= 0 and not stream.has_gaps(id):
+                self.plain[READ] += 1
+            else:
+                self.plain[READ] = stream.count_up_to(id)
+            self.plain[DELIVERED] = id
+
+    def find_consumer(self, name: bytes) -> list[Any] | None:
+        """Return a consumer, or None; see `WHO` and its like."""
+        self.pending.count_looked(len(self.plain[CONSUMERS]) // _NAMES_A_LOOK)
+        return next((consumer for consumer in self.plain[CONSUMERS] if consumer[WHO] == name), None)
+
+    def take_consumer(self, name: bytes, now_ms: int) -> list[Any]:
+        """Return a consumer, a new one if need be."""
+        found = self.find_consumer(name)
+        if found is None:
+            found = [name, now_ms, -1, 0]
+            self._add_consumer(found)
+        return found
+
+    def take_over(self, consumer: list[Any], pending: list[tuple[bytes, int, int]]) -> None:
+        """Add a consumer whose name is new, with entries that no other consumer has: id, when delivered,
+        how often."""
+        for id, now_ms, times in pending:
+            self.pending.put(id, [consumer[WHO], now_ms, times])
+            self.by_consumer.add(_prefix(consumer[WHO]) + id)
+        consumer[PENDING] = len(pending)
+        self._add_consumer(consumer)
+
+    def _add_consumer(self, consumer: list[Any]) -> None:
+        self.plain[CONSUMERS].append(consumer)
+        self._collection.size += weight(consumer)
+
+    def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
+        """Let an entry be pending with a consumer, also when it was pending with another one."""
+        former = self.pending.put(id, [consumer, now_ms, times])
+        if former is not ABSENT and former[0] != consumer:
+            self.by_consumer.pop(_prefix(former[0]) + id)
+            self._count(former[0], -1)
+        if former is ABSENT or former[0] != consumer:
+            self.by_consumer.add(_prefix(consumer) + id)
+            self._count(consumer, 1)
+
+    def acknowledge(self, id: bytes) -> bool:
+        """Let an entry be pending no more; tell whether it was."""
+        former = self.pending.pop(id)
+        if former is ABSENT:
+            return False
+        self.by_consumer.pop(_prefix(former[0]) + id)
+        self._count(former[0], -1)
+        return True
+
+    def of_consumer(self, name: bytes, first: bytes, last: bytes, count: int) -> list[bytes]:
+        """Return up to `count` ids that are pending with a consumer, from one to another."""
+        prefix, behind = _prefix(name), next_id(last)
+        start = self.by_consumer.rank(prefix + first)
+        end = self.by_consumer.rank(prefix + (LAST + b"\0" if behind is None else behind))
+        return [
+            key[len(prefix) :] for key in self.by_consumer.all_keys(start, min(count, max(0, end - start)))
+        ]
+
+    def drop_consumer(self, name: bytes) -> int:
+        """Take a consumer away with all that is pending with it; return how much that was."""
+        consumer = self.find_consumer(name)
+        if consumer is None:
+            return 0
+        ids = self.of_consumer(name, FIRST, LAST, len(self.pending))
+        for id in ids:
+            self.acknowledge(id)
+        self.plain[CONSUMERS].remove(consumer)
+        self._collection.size -= weight(consumer)
+        return len(ids)
+
+    def _count(self, name: bytes, change: int) -> None:
+        consumer = self.find_consumer(name)
+        if consumer is not None:
+            consumer[PENDING] += change
+
+
+def _prefix(consumer: bytes) -> bytes:
+    return _LENGTH.pack(len(consumer)) + consumer

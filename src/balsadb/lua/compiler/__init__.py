@@ -1,0 +1,1 @@
+"""Translates the source of a script into Python functions."""

@@ -1,0 +1,442 @@
+"""Writes the expressions of one function as Python."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import FunctionType
+from typing import Final
+
+from balsadb.lua.compiler.expressions import (
+    Arithmetic,
+    Choice,
+    Comparison,
+    Concatenation,
+    Constant,
+    Expression,
+    Index,
+    Length,
+    MissingGlobal,
+    Negative,
+    Not,
+    Variable,
+    Word,
+    is_countable,
+)
+from balsadb.lua.compiler.generated import Line, Module
+from balsadb.lua.compiler.syntax import (
+    Binary,
+    Call,
+    Constructor,
+    Field,
+    Function,
+    Literal,
+    Local,
+    Name,
+    Node,
+    Parenthesis,
+    Rest,
+    Unary,
+)
+from balsadb.lua.runtime.failure import LuaSyntaxError, Site
+from balsadb.lua.runtime.limits import BLOCKS_MAX, LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
+from balsadb.lua.runtime.operations import ELEMENT_STEPS, NAMELESS, is_true
+from balsadb.lua.runtime.values import FrozenTable, Value, get
+
+CALL_STEPS: Final = 4
+NEW_STEPS: Final = 12
+"""What a new table or function costs."""
+_CONCATENATION_STEPS: Final = 20
+_HEIGHT_MAX: Final = 12
+"""Expressions inside one another that become one of Python; deeper ones are calculated in parts."""
+_ITEMS_AT_ONCE: Final = 50
+"""Numbered fields of a constructor that are set together, as in Lua."""
+_COMPARISONS: Final = frozenset((b"==", b"~=", b"<", b"<=", b">", b">="))
+_UNARY: Final[dict[bytes, type[Expression]]] = {b"-": Negative, b"#": Length, b"not": Not}
+
+
+class ExpressionWriter:
+    """Writes lines for what has an effect, and returns the rest as expressions."""
+
+    def __init__(self, module: Module, function: Function, name: str, is_twin: bool) -> None:
+        self.module = module
+        self.function = function
+        self.name = name
+        """Of the function in Python."""
+        self.is_twin = is_twin
+        """Whether this is the form of the function that runs in coroutines."""
+        self.known = module.known
+        self.lines: list[Line] = []
+        self.depth = 1
+        self.line = function.line
+        """Of the script."""
+        self.site = Site(function.line)
+        self.target = ""
+        """The new variable whose value is written next. The first call or table in it can go there."""
+        self.steps = CALL_STEPS
+        """Of what was written since the last place where steps are counted."""
+        self.counts_depth = False
+        """Whether it calls functions that may call it."""
+        self.words: dict[str, str] = {}
+        """The variables in which it has the lists of the client's words, by their place in the run."""
+
+    def closure(self, node: Function, own: Local | None = None) -> Expression:
+        """Make a function. `own` is the variable that it is the only value of."""
+        raise NotImplementedError
+
+    # ------------------------------------------------------------------------- lines
+
+    def put(self, text: str, site: Site | None = None) -> None:
+        """Write a line."""
+        if self.depth > BLOCKS_MAX or len(self.lines) > LINES_MAX:
+            what = b"has too many syntax levels" if self.depth > BLOCKS_MAX else b"is too long"
+            raise LuaSyntaxError(b"%d: chunk %b" % (self.line, what))
+        if site is None:
+            site = self.site
+            if site.line != self.line:
+                site = self.site = Site(self.line)
+        self.lines.append((self.depth, text, site))
+
+    def attempt(self, quick: Sequence[str], slow: Sequence[str], lines: Sequence[int] = ()) -> None:
+        """Write a quick way, and the way where that fails. `lines` are those of the script."""
+        for head, texts in ("try:", quick), ("except FAILED:", slow):
+            self.put(head)
+            self.depth += 1
+            for place, text in enumerate(texts):
+                self.line = lines[place] if lines else self.line
+                self.put(text)
+            self.depth -= 1
+
+    def assign(self, *pairs: tuple[str, Expression], test: bool = False) -> None:
+        """Write assignments of values, or of whether conditions hold."""
+        module = self.module
+        self.line = pairs[0][1].line
+        quick = [f"{name} = {value.test(module) if test else value.quick(module)}" for name, value in pairs]
+        if any(value.fails for _, value in pairs):
+            again = "test_again" if test else "again"
+            slow = [f"{name} = {again}({module.slow(value)})" for name, value in pairs]
+            self.attempt(quick, slow, [value.line for _, value in pairs])
+        else:
+            for text in quick:
+                self.put(text)
+
+    def held(self, expression: Expression) -> Variable:
+        """Calculate an expression now."""
+        name = self.module.temporary()
+        self.assign((name, expression))
+        return Variable(expression.line, name, expression.name)
+
+    def sure(self, expressions: Sequence[Expression]) -> list[str]:
+        """Return Python for values that can't fail any more."""
+        names = [self.module.temporary() if value.fails else "" for value in expressions]
+        pairs = [(name, value) for name, value in zip(names, expressions, strict=True) if name]
+        if pairs:
+            self.assign(*pairs)
+        return [name or value.quick(self.module) for name, value in zip(names, expressions, strict=True)]
+
+    def name_result(self) -> str:
+        """Return the variable that takes a result."""
+        name, self.target = self.target, ""
+        return name or self.module.temporary()
+
+    # ------------------------------------------------------------------------ values
+
+    def value(self, node: Node) -> Expression:
+        """Return the value of an expression. What has an effect, or makes something, is written before."""
+        self.steps += not isinstance(node, Literal | Name)
+        found = self._value(node)
+        return self.held(found) if found.height > _HEIGHT_MAX else found
+
+    def _value(self, node: Node) -> Expression:
+        match node:
+            case Literal():
+                return Constant(node.line, node.value)
+            case Name():
+                return self.read(node)
+            case Field():
+                return self.field(node)
+            case Call():
+                return self.single(node)
+            case Binary():
+                return self.binary(node)
+            case Unary():
+                return self.unary(node)
+            case Parenthesis():
+                return self.value(node.inner)
+            case Constructor():
+                return self.constructor(node)
+            case Function():
+                return self.closure(node)
+            case Rest():
+                name = self.module.temporary()
+                self.put(f"{name} = rest[0] if rest else None")
+                return Variable(node.line, name)
+        raise NotImplementedError(node)
+
+    def values(self, nodes: Sequence[Node], keeps_locals: bool = False) -> list[Expression]:
+        """Return values in order. `keeps_locals` is for operators, see `settle`."""
+        found: list[Expression] = []
+        for node in nodes:
+            start = len(self.lines)
+            value = self.value(node)
+            if found and len(self.lines) > start:
+                self.settle(found, start, keeps_locals)
+            found.append(value)
+        return found
+
+    def settle(self, before: list[Expression], start: int, keeps_locals: bool = False) -> None:
+        """Calculate what stands before something that took lines, from `start` on, before these lines.
+
+        Operators read local variables when all their operands are there, so for them these are no exception.
+        """
+        lines = self.lines[start:]
+        del self.lines[start:]
+        for place, value in enumerate(before):
+            if lines and not is_constant(value, keeps_locals):
+                before[place] = self.held(value)
+        self.lines += lines
+
+    def aligned(self, node: Node, part: Expression) -> Expression:
+        """Let an error in a part of an expression name the part's own line."""
+        return self.held(part) if part.fails and part.line != node.line else part
+
+    def read(self, node: Name) -> Expression:
+        """Return the value of a variable."""
+        local, known, module = node.local, self.known, self.module
+        if local is not None:
+            kind = b"local" if local.function is self.function else b"upvalue"
+            text = f"{local.text}[0]" if local.boxed else local.text
+            found = Word if local.is_word and not local.reassigned else Variable
+            return found(node.line, text, (kind, node.name), local.counts and not local.reassigned)
+        if not module.are_fixed:
+            return Index(node.line, self.environment(), Constant(node.line, node.name), b"global")
+        if node.name in known.words:
+            return Variable(node.line, known.words[node.name], (b"global", node.name))
+        if node.name in known.constants:
+            return Constant(node.line, known.constants[node.name], (b"global", node.name))
+        return MissingGlobal(node.line, node.name)
+
+    def environment(self) -> Variable:
+        """Return the table of the function's global variables."""
+        return Variable(self.line, f"environment(run, {self.name})")
+
+    def field(self, node: Field) -> Expression:
+        module, owner, place = self.module, node.table, node.key
+        if isinstance(owner, Name) and owner.local is None and owner.name in module.items:
+            assert isinstance(place, Literal)
+            words = self.words.setdefault(self.known.words[owner.name], f"w{len(self.words)}")
+            return Word(node.line, f"{words}[{int(place.value) - 1}]", (b"field", b"?"))
+        table, key = self.values((node.table, node.key))
+        if isinstance(table, Constant) and isinstance(key, Constant) and type(table.constant) is FrozenTable:
+            name = key.constant if type(key.constant) is bytes else b"?"
+            return Constant(node.line, get(table.constant, key.constant), (b"field", name))
+        return Index(node.line, self.aligned(node, table), self.aligned(node, key))
+
+    def unary(self, node: Unary) -> Expression:
+        operand = self.value(node.operand)
+        return _UNARY[node.operator](node.line, self.aligned(node, operand))
+
+    def binary(self, node: Binary) -> Expression:
+        if node.operator in (b"and", b"or"):
+            return self.choice(node)
+        if node.operator == b"..":
+            return self.concatenation(node)
+        parts = self.values((node.left, node.right), keeps_locals=True)
+        left, right = (self.aligned(node, part) for part in parts)
+        if node.operator in _COMPARISONS:
+            return Comparison(node.line, node.operator, left, right)
+        return Arithmetic(node.line, node.operator, left, right)
+
+    def concatenation(self, node: Binary) -> Expression:
+        """Write `a .. b .. c` as one operation, as Lua does."""
+        nodes: list[Node] = []
+        rest: Node = node
+        while isinstance(rest, Binary) and rest.operator == b"..":
+            nodes.append(rest.left)
+            rest = rest.right
+        self.steps += _CONCATENATION_STEPS
+        parts = [self.aligned(node, part) for part in self.values([*nodes, rest])]
+        whole, name = Concatenation(node.line, *parts), self.module.temporary()
+        self.line = node.line
+        quick = f"{name} = {whole.quick(self.module)}"
+        long = f"if len({name}) > {SHORT_BYTES_MAX}: run.spend_bytes(len({name}))"
+        self.attempt([quick, long], [f"{name} = again({self.module.slow(whole)})"])
+        return Variable(node.line, name)
+
+    def choice(self, node: Binary) -> Expression:
+        """Write `and` or `or`. If the right side has lines of its own, they depend on the left one."""
+        left, is_and = self.value(node.left), node.operator == b"and"
+        before, depth = len(self.lines), self.depth
+        right = self.value(node.right)
+        if isinstance(left, Constant) and is_true(left.constant) is not is_and:
+            del self.lines[before:]
+            return left
+        if isinstance(left, Constant):
+            return right
+        name_of = right.name if not is_and and _is_and(node.left) else NAMELESS  # as Lua finds a name for it
+        if len(self.lines) == before:
+            return Choice(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)
+        inner = [(depth + 1, text, site) for depth, text, site in self.lines[before:]]
+        del self.lines[before:]
+        name = self.module.temporary()
+        self.assign((name, left))
+        self.put(
+            f"if {name} is not None and {name} is not FALSE:"
+            if is_and
+            else f"if {name} is None or {name} is FALSE:"
+        )
+        self.lines += inner
+        self.depth = depth + 1
+        self.assign((name, right))
+        self.depth = depth
+        return Variable(node.line, name, name_of)
+
+    def constructor(self, node: Constructor) -> Expression:
+        """Write `{...}`."""
+        table = self.name_result()
+        self.steps += NEW_STEPS + ELEMENT_STEPS * len(node.fields)
+        self.put(f"{table} = Table()")
+        items: list[Expression] = []
+        number = 0
+        for place, (key, value) in enumerate(node.fields, start=1):
+            if key is not None:
+                self.keyed_field(table, key, value)
+            elif place == len(node.fields) and isinstance(value, Call | Rest):
+                several = self.several(value)
+                self.numbered_fields(table, number, items)
+                self.put(f"extend(run, {table}, {number + len(items)}, ({several},))")
+                items = []
+            else:
+                found = self.value(value)
+                items.append(found if is_constant(found) else self.held(found))
+                if len(items) == _ITEMS_AT_ONCE:
+                    self.numbered_fields(table, number, items)
+                    number, items = number + len(items), []
+        self.numbered_fields(table, number, items)
+        return Variable(node.line, table)
+
+    def keyed_field(self, table: str, key: Node, value: Node) -> None:
+        place, content = self.values((key, value))
+        [key_text, text] = self.sure((place, content))
+        if is_countable(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
+            is_nil = isinstance(content, Constant) and content.constant is None
+            # What is set to nil here has never been there: `pairs` finds it where it comes in later.
+            self.put(f"{table}.pop({key_text}, None)" if is_nil else f"{table}[{key_text}] = {text}")
+        else:
+            self.put(f"put(run, {table}, {key_text}, {text})")
+
+    def numbered_fields(self, table: str, number: int, items: Sequence[Expression]) -> None:
+        for place, item in enumerate(items, start=number + 1):
+            self.put(f"{table}[{float(place)}] = {item.quick(self.module)}")
+
+    # ------------------------------------------------------------------------- calls
+
+    def single(self, node: Call) -> Expression:
+        """Write a call of which one value is taken."""
+        name = self.name_result()
+        if not self.call(node, f"{name} = "):
+            self.put(f"if type({name}) is tuple: {name} = {name}[0] if {name} else None")
+        return Variable(node.line, name)
+
+    def several(self, node: Call | Rest) -> str:
+        """Return Python for all values of a call or of `...`, with a star unless it is always one."""
+        if isinstance(node, Rest):
+            return "*rest"
+        name = self.module.temporary()
+        if self.call(node, f"{name} = "):
+            return name
+        return f"*({name} if type({name}) is tuple else ({name},))"
+
+    def listed(self, nodes: Sequence[Node]) -> list[str]:
+        """Return Python for values in a row, the last of which may stand for several."""
+        if not nodes or not isinstance(nodes[-1], Call | Rest):
+            return self.sure(self.values(nodes))
+        values, last = self.values(nodes[:-1]), nodes[-1]
+        if isinstance(last, Rest):
+            self.put(f"run.steps -= len(rest) // {REST_A_STEP}")
+        start = len(self.lines)
+        several = self.several(last)
+        self.settle(values, start)
+        return [*self.sure(values), several]
+
+    def call(self, node: Call, target: str, tail: bool = False) -> bool:
+        """Write a call; tell whether it always returns one value."""
+        self.steps += CALL_STEPS
+        function: Value = None
+        words = ["run"]
+        if node.method is not None:
+            called, owner = self.method(node)
+            words.append(owner)
+            name = b"method", node.method
+            arguments = self.listed(node.arguments)
+        else:
+            found = [self.value(node.function)]
+            start = len(self.lines)
+            arguments = self.listed(node.arguments)
+            self.settle(found, start)
+            [value] = found
+            called, name = value.quick(self.module), value.name
+            if not called.isidentifier():
+                called = self.held(value).text
+            function = value.constant if isinstance(value, Constant) else None
+        words += arguments
+        self.line = node.line
+        site = Site(node.line, *name, called, tail)
+        is_known = type(function) is FunctionType
+        self.counts_depth |= not is_known
+        if self.is_twin and not is_known:
+            words.insert(1, called)
+            self.put(f"{target}yield from invoke({', '.join(words)})", site)
+        elif is_known:
+            self.put(target + self.library_call(function, arguments, not target), site)
+        else:
+            self.put(f"{target}{callee(called)}({', '.join(words)})", site)
+        return is_known and function in self.known.single
+
+    def library_call(self, function: Value, arguments: list[str], is_statement: bool) -> str:
+        """Return Python for the call of a function that is known."""
+        known, constant = self.known, self.module.constant
+        if function in known.listed:
+            return f"{constant(known.listed[function][is_statement])}(run, [{', '.join(arguments)}])"
+        if arguments and not arguments[-1].startswith("*"):
+            function = known.shortcuts.get((function, len(arguments)), function)
+        return f"{constant(function)}({', '.join(['run', *arguments])})"
+
+    def method(self, node: Call) -> tuple[str, str]:
+        """Return the method of `value:method()`, and the value."""
+        assert node.method is not None
+        owner = self.value(node.function)
+        if not isinstance(owner, Variable) or not is_constant(owner):
+            owner = self.held(owner)
+        found = Index(node.line, owner, Constant(node.line, node.method), b"method")
+        name, text = self.module.temporary(), owner.text
+        of_strings = self.module.constant(get(self.known.strings, node.method))
+        self.line = node.line
+        self.attempt(
+            [f"{name} = {of_strings} if type({text}) is bytes else {found.quick(self.module)}"],
+            [f"{name} = again({self.module.slow(found)})"],
+        )
+        return name, text
+
+
+def callee(name: str) -> str:
+    """Return Python for what is called in the place of a value that may be a table."""
+    return f"({name} if type({name}) is not TableWithMetatable else function_of({name}))"
+
+
+def packed(values: Sequence[str]) -> str:
+    """Return Python for a tuple of values."""
+    return f"({''.join([f'{value}, ' for value in values])})"
+
+
+def _is_and(node: Node) -> bool:
+    while isinstance(node, Parenthesis):
+        node = node.inner
+    return isinstance(node, Binary) and node.operator == b"and" and not isinstance(node.left, Literal)
+
+
+def is_constant(value: Expression, keeps_locals: bool = False) -> bool:
+    """Tell whether a value stays the same whatever is called."""
+    if isinstance(value, Variable):
+        in_box = value.text.endswith("]") and not isinstance(value, Word)
+        return not in_box or (keeps_locals and value.name[0] == b"local")
+    return isinstance(value, Constant)

@@ -1,0 +1,400 @@
+"""Expressions of Lua that have no effect but their value.
+
+Each has two forms. `quick` is Python that is right for numbers, strings and plain tables, and otherwise
+raises one of FAILED before anything has happened. `value` then calculates it again with all rules of Lua.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final, Protocol
+
+from balsadb.lua.runtime.failure import runtime_error
+from balsadb.lua.runtime.operations import (
+    NAMELESS,
+    Name,
+    arithmetic,
+    concatenate,
+    equal,
+    index,
+    is_true,
+    length_of,
+    less,
+    store,
+)
+from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.values import FALSE, TRUE, Boolean, Value
+
+FAILED: Final = (TypeError, ArithmeticError, ValueError)
+"""What the quick form of an expression raises when it can't tell the value."""
+Scope = dict[str, Value]
+"""The variables that an expression uses, by their names in Python."""
+
+
+class Pool(Protocol):
+    """Names in generated code."""
+
+    def constant(self, value: Value) -> str:
+        """Return the name of a value."""
+
+    def temporary(self) -> str:
+        """Return a name that nothing else has."""
+
+
+class Expression:
+    """A value."""
+
+    height = 1
+    """Expressions inside one another."""
+    fails = False
+    """Whether the quick form may raise an error."""
+    is_number = False
+    """Whether the quick form has a number or fails."""
+    is_word = False
+    """Whether it is one of the client's words, which are strings, or nil."""
+    name = NAMELESS
+    """What an error calls it."""
+
+    def __init__(self, line: int, *parts: Expression) -> None:
+        self.line = line
+        self.parts = parts
+        for part in parts:
+            if part.height >= self.height:
+                self.height = part.height + 1
+
+    def quick(self, pool: Pool) -> str:
+        """Return Python for the value."""
+        raise NotImplementedError
+
+    def test(self, pool: Pool) -> str:
+        """Return Python that is true if the value is neither nil nor false."""
+        text, again = twice(self, pool)
+        return f"({text} is not None and {again} is not FALSE)"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        """Return the value."""
+        raise NotImplementedError
+
+
+def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
+    """Return Python for a value that is needed twice, and for the second time."""
+    text = expression.quick(pool)
+    if isinstance(expression, Constant | Variable):
+        return text, text
+    name = pool.temporary()
+    return f"({name} := {text})", name
+
+
+def weighed(expression: Expression, pool: Pool) -> str:
+    """Return Python for a value that is compared with others, which takes long for a long string."""
+    if expression.is_number or isinstance(expression, Constant):
+        return expression.quick(pool)
+    text, again = twice(expression, pool)
+    return f"({again} if type({text}) is float else weigh(run, {again}))"
+
+
+class Constant(Expression):
+    """nil, a boolean, a number or a string; or a function or table that every script finds."""
+
+    def __init__(self, line: int, value: Value, name: Name = NAMELESS) -> None:
+        super().__init__(line)
+        self.constant = value
+        self.name = name
+        self.is_number = type(value) is float
+
+    def quick(self, pool: Pool) -> str:
+        return pool.constant(self.constant)
+
+    def test(self, pool: Pool) -> str:
+        return str(is_true(self.constant))
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        return self.constant
+
+
+class Variable(Expression):
+    """A local variable, or a value that was calculated before."""
+
+    def __init__(self, line: int, text: str, name: Name = NAMELESS, is_number: bool = False) -> None:
+        super().__init__(line)
+        self.text = text
+        self.name = name
+        self.is_number = is_number
+
+    def quick(self, pool: Pool) -> str:
+        return self.text
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        return scope[self.text]
+
+
+def boolean(condition: bool) -> Boolean:
+    """Return Lua's form of a condition."""
+    return TRUE if condition else FALSE
+
+
+class Word(Variable):
+    """One of the client's words: `ARGV[1]`."""
+
+    is_word = True
+
+
+class MissingGlobal(Expression):
+    """A global variable that there is not."""
+
+    fails = True
+
+    def __init__(self, line: int, text: bytes) -> None:
+        super().__init__(line)
+        self.missing = text
+
+    def quick(self, pool: Pool) -> str:
+        return "NIL[0]"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        raise runtime_error(b"Script attempted to access nonexistent global variable '%b'" % self.missing)
+
+
+class Index(Expression):
+    """`table[key]`."""
+
+    fails = True
+
+    def __init__(self, line: int, table: Expression, key: Expression, kind: bytes = b"field") -> None:
+        super().__init__(line, table, key)
+        text = key.constant if isinstance(key, Constant) and type(key.constant) is bytes else b"?"
+        self.name = kind, text
+
+    def quick(self, pool: Pool) -> str:
+        table, key = self.parts
+        return f"{table.quick(pool)}[{weighed(key, pool)}]"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        table, key = self.parts
+        return index(run, table.value(run, scope), key.value(run, scope), table.name)
+
+
+class Arithmetic(Expression):
+    """`left + right` and so on."""
+
+    fails = True
+    is_number = True
+
+    def __init__(self, line: int, operator: bytes, left: Expression, right: Expression) -> None:
+        super().__init__(line, left, right)
+        self.operator = operator
+
+    def quick(self, pool: Pool) -> str:
+        a, b = (_number(part, pool) for part in self.parts)
+        match self.operator:
+            case b"+":
+                if not any(part.is_number or part.is_word for part in self.parts):
+                    b = f"-{b}"  # as two strings can be added in Python, but not subtracted
+                    return f"({a} - {b})"
+            case b"%":
+                return f"modulo({a}, {b})"
+            case b"^":
+                return f"power(run, {a}, {b})"
+        return f"({a} {self.operator.decode()} {b})"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        left, right = self.parts
+        a, b = left.value(run, scope), right.value(run, scope)
+        return arithmetic(run, EVENTS[self.operator], a, b, (left.name, right.name))
+
+
+EVENTS: Final = {
+    b"+": b"__add",
+    b"-": b"__sub",
+    b"*": b"__mul",
+    b"/": b"__div",
+    b"%": b"__mod",
+    b"^": b"__pow",
+}
+
+
+def _number(operand: Expression, pool: Pool) -> str:
+    """Return Python for an operand. A string is turned into a number where it is known to be one."""
+    text = operand.quick(pool)
+    return f"number_of({text})" if operand.is_word else text
+
+
+class Negative(Expression):
+    """`-value`."""
+
+    fails = True
+    is_number = True
+
+    def quick(self, pool: Pool) -> str:
+        return f"(-{self.parts[0].quick(pool)})"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        [operand] = self.parts
+        value = operand.value(run, scope)
+        return arithmetic(run, b"__unm", value, value, (operand.name, operand.name))
+
+
+class Length(Expression):
+    """`#value`."""
+
+    fails = True
+    is_number = True
+
+    def quick(self, pool: Pool) -> str:
+        return f"length(run, {self.parts[0].quick(pool)})"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        [operand] = self.parts
+        return length_of(run, operand.value(run, scope), operand.name)
+
+
+class Concatenation(Expression):
+    """`a .. b .. c`."""
+
+    fails = True
+
+    def quick(self, pool: Pool) -> str:
+        texts = [self._part(part, pool) for part in self.parts]
+        return " + ".join(texts) if len(texts) == 2 else f"join(({', '.join(texts)}))"
+
+    @staticmethod
+    def _part(part: Expression, pool: Pool) -> str:
+        if isinstance(part, Constant) and type(part.constant) is bytes:
+            return part.quick(pool)
+        if part.is_number:
+            return f"number_text({part.quick(pool)})"
+        text, again = twice(part, pool)
+        return f"({again} if type({text}) is bytes else number_text({again}))"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        return concatenate(
+            run, [part.value(run, scope) for part in self.parts], [part.name for part in self.parts]
+        )
+
+
+class Condition(Expression):
+    """An expression that is true or false."""
+
+    def quick(self, pool: Pool) -> str:
+        return f"(TRUE if {self.test(pool)} else FALSE)"
+
+    def holds(self, run: Run, scope: Scope) -> bool:
+        """Tell whether it is true."""
+        raise NotImplementedError
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        return boolean(self.holds(run, scope))
+
+
+class Comparison(Condition):
+    """`left < right` and so on."""
+
+    def __init__(self, line: int, operator: bytes, left: Expression, right: Expression) -> None:
+        super().__init__(line, left, right)
+        self.operator = operator
+        equality = operator in (b"==", b"~=")
+        with_constant = isinstance(left, Constant) or isinstance(right, Constant)
+        self.fails = not (equality and with_constant) or left.fails or right.fails
+
+    def test(self, pool: Pool) -> str:
+        left, right = self.parts
+        operator = self.operator.decode().replace("~", "!")
+        if isinstance(right, Constant) and type(right.constant) not in (bytes, float):
+            operator = {"==": "is", "!=": "is not"}.get(operator, operator)
+        is_easy = right.is_number or isinstance(right, Constant)
+        return f"({left.quick(pool) if is_easy else weighed(left, pool)} {operator} {right.quick(pool)})"
+
+    def holds(self, run: Run, scope: Scope) -> bool:
+        left, right = (part.value(run, scope) for part in self.parts)
+        match self.operator:
+            case b"==":
+                return equal(run, left, right)
+            case b"~=":
+                return not equal(run, left, right)
+            case b"<" | b"<=":
+                return less(run, left, right, self.operator == b"<=")
+            case _:
+                return less(run, right, left, self.operator == b">=")
+
+
+class Not(Condition):
+    """`not value`."""
+
+    def __init__(self, line: int, operand: Expression) -> None:
+        super().__init__(line, operand)
+        self.fails = operand.fails
+
+    def test(self, pool: Pool) -> str:
+        return f"(not {self.parts[0].test(pool)})"
+
+    def holds(self, run: Run, scope: Scope) -> bool:
+        return not is_true(self.parts[0].value(run, scope))
+
+
+class Choice(Expression):
+    """`left and right`, `left or right`."""
+
+    def __init__(
+        self, line: int, is_and: bool, left: Expression, right: Expression, name: Name = NAMELESS
+    ) -> None:
+        super().__init__(line, left, right)
+        self.name = name
+        self.is_and = is_and
+        self.fails = left.fails or right.fails
+
+    def quick(self, pool: Pool) -> str:
+        left, right = self.parts
+        if isinstance(left, Condition) and self.is_and:
+            return f"({right.quick(pool)} if {left.test(pool)} else FALSE)"
+        if isinstance(left, Choice) and left.is_and and not self.is_and:
+            condition, chosen = left.parts
+            if isinstance(chosen, Constant) and is_true(chosen.constant):  # `condition and 1 or 0`
+                return f"({chosen.quick(pool)} if {condition.test(pool)} else {right.quick(pool)})"
+        text, again = twice(left, pool)
+        first, second = (right.quick(pool), again) if self.is_and else (again, right.quick(pool))
+        return f"({first} if {text} is not None and {again} is not FALSE else {second})"
+
+    def test(self, pool: Pool) -> str:
+        left, right = (part.test(pool) for part in self.parts)
+        return f"({left} {'and' if self.is_and else 'or'} {right})"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        left, right = self.parts
+        value = left.value(run, scope)
+        return right.value(run, scope) if is_true(value) is self.is_and else value
+
+
+class Store(Expression):
+    """`table[key] = value`, done when its value is asked for."""
+
+    fails = True
+
+    def quick(self, pool: Pool) -> str:
+        table, key, value = self.parts
+        return f"{Index(self.line, table, key).quick(pool)} = {value.quick(pool)}"
+
+    def value(self, run: Run, scope: Scope) -> Value:
+        table, key, value = self.parts
+        target, place = table.value(run, scope), key.value(run, scope)
+        store(run, target, place, value.value(run, scope), table.name)
+
+
+def variables_of(expression: Expression) -> list[str]:
+    """Return the variables of an expression, by their names in Python."""
+    found: dict[str, None] = {}
+    ahead = [expression]
+    while ahead:
+        part = ahead.pop()
+        if isinstance(part, Variable):
+            found[part.text] = None
+        ahead += part.parts
+    return list(found)
+
+
+def is_countable(expression: Expression) -> bool:
+    """Tell whether a value is surely a number that can be a key: neither nil nor the result of 0/0."""
+    if isinstance(expression, Arithmetic) and expression.operator in (b"+", b"-"):
+        return all(map(is_countable, expression.parts))
+    if isinstance(expression, Constant):
+        return type(expression.constant) is float and math.isfinite(expression.constant)
+    return isinstance(expression, Length) or (isinstance(expression, Variable) and expression.is_number)

@@ -1,0 +1,410 @@
+"""Writes a script as Python.
+
+The text has only names that are made here, numbers, and the statements that stand below: whatever else is in
+a script is a value in the module's dictionary. So no script can say anything in Python, and nothing of Python
+is in its reach: the module has no builtins.
+
+Every function of Lua becomes one of Python, made by another one whose arguments are the variables that it
+takes from around it. So each round of a loop has variables of its own:
+
+    function (x)              def make3(v1):
+        return x + step           def f3(run, v2=None, *_): ...
+    end                           return f3
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.lua.compiler.expression_writer import NEW_STEPS, ExpressionWriter, callee, is_constant, packed
+from balsadb.lua.compiler.expressions import Constant, Expression, Store, Variable, is_countable
+from balsadb.lua.compiler.generated import LEAVE, Globals, Line, Module
+from balsadb.lua.compiler.syntax import (
+    Assignment,
+    Block,
+    Break,
+    Call,
+    Count,
+    Declaration,
+    Execution,
+    Field,
+    Function,
+    If,
+    Iteration,
+    Local,
+    LocalFunction,
+    Loop,
+    Name,
+    Node,
+    Rest,
+    Return,
+    Statement,
+)
+from balsadb.lua.runtime.failure import LuaSyntaxError, Site
+from balsadb.lua.runtime.limits import DEPTH_MAX, LOOPS_MAX
+from balsadb.lua.runtime.operations import ELEMENT_STEPS
+
+_CASES_MAX: Final = 20
+"""Cases of an `if` that are written inside one another."""
+
+
+def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
+    """Write a script, as the function `main`, in which other global variables may be known."""
+    try:
+        for is_twin in (False,) if module.are_fixed else (False, True):
+            writer = FunctionWriter(module, main, "main", is_twin)
+            writer.known = outermost
+            module.add(writer.write())
+    except LuaSyntaxError as error:
+        raise LuaSyntaxError(b"%b:%b" % (name, error.text)) from None
+    if not module.are_fixed:
+        module.lines.append((0, "main.twin = main_twin", Site(0)))
+
+
+class FunctionWriter(ExpressionWriter):
+    """Writes one function."""
+
+    loops = 0
+    """Around the place that is written."""
+
+    def write(self) -> list[Line]:
+        """Return its definition."""
+        function, site = self.function, Site(self.function.line)
+        for local in function.parameters:
+            if local.boxed:
+                self.put(f"{local.text} = [{local.text}]")
+        if function.old_rest is not None:
+            self.declare(
+                function.old_rest,
+                Variable(function.line, "None" if function.uses_rest else "numbered(run, rest)"),
+            )
+        self.statements(function.body)
+        self.put(LEAVE)
+        self.put("return ()")
+        if self.is_twin:
+            self.put("yield")  # never reached: it makes the function a generator
+        parameters = "".join(f", {local.text}=None" for local in function.parameters)
+        name, rest = f"{self.name}_twin" if self.is_twin else self.name, "rest" if function.rest else "_"
+        head = [
+            f"def {name}(run{parameters}, *{rest}):",
+            f"run.steps = steps = run.steps - {self.steps}",
+            "if steps < 0: run.exhaust()",
+        ]
+        head += [f"{name} = {place}" for place, name in self.words.items()]
+        if self.counts_depth:
+            head += ["run.depth = depth = run.depth + 1", f"if depth > {DEPTH_MAX}: run.overflow()"]
+        else:
+            self.lines = [line for line in self.lines if line[1] != LEAVE]
+        return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
+
+    def closure(self, node: Function, own: Local | None = None) -> Expression:
+        """Make a function. `own` is the variable that it is the only value of."""
+        module, self.steps = self.module, self.steps + NEW_STEPS
+        inner = f"f{node.number}" if own is None else own.text
+        takes = ", ".join(local.text for local in node.upvalues if local is not own)
+        maker, site = f"make{node.number}", Site(node.line)
+        if maker not in module.makers:
+            module.makers.add(maker)
+            lines = [(0, f"def {maker}({takes}):", site)]
+            for is_twin in (False,) if module.are_fixed else (False, True):
+                written = FunctionWriter(module, node, inner, is_twin).write()
+                lines += [(depth + 1, text, place) for depth, text, place in written]
+            if not module.are_fixed:
+                lines.append((1, f"{inner}.twin = {inner}_twin", site))
+            module.add([*lines, (1, f"return {inner}", site)])
+        name = module.temporary()
+        self.put(f"{name} = {maker}({takes})")
+        if not module.are_fixed:
+            self.put(f"inherit(run, {name}, {self.name})")
+        return Variable(node.line, name)
+
+    # -------------------------------------------------------------------- statements
+
+    def statements(self, body: Sequence[Statement]) -> None:
+        """Write a block."""
+        for statement in body:
+            self.line = statement.line
+            self.steps += 1
+            self.statement(statement)
+
+    def inner(self, body: Sequence[Statement]) -> None:
+        """Write a block below the line that begins it."""
+        self.depth += 1
+        before = len(self.lines)
+        self.statements(body)
+        if len(self.lines) == before:
+            self.put("pass")
+        self.depth -= 1
+
+    def statement(self, node: Statement) -> None:
+        match node:
+            case Execution():
+                self.call(node.call, "")
+            case Declaration():
+                self.declaration(node)
+            case Assignment():
+                self.assignment(node)
+            case If():
+                self.cases(node.cases, node.otherwise)
+            case Return():
+                self.give_back(node.values)
+            case Count():
+                self.count(node)
+            case Iteration():
+                self.iteration(node)
+            case Loop():
+                self.loop(node)
+            case LocalFunction():
+                self.local_function(node)
+            case Block():
+                self.statements(node.body)
+            case Break():
+                self.put("break")
+
+    # -------------------------------------------------------------------- variables
+
+    def adjusted(self, nodes: Sequence[Node], count: int) -> list[Expression]:
+        """Return exactly `count` values."""
+        if 0 < len(nodes) < count and isinstance(nodes[-1], Call | Rest):
+            names = [self.module.temporary() for _ in range(count)]
+            self.put(f"{', '.join(names)} = adjust({count}, {', '.join(self.listed(nodes))})")
+            return [Variable(self.line, name) for name in names]
+        values: Sequence[Expression] = self.values(nodes)
+        if any(value.fails for value in values[count:]):
+            values = [Variable(self.line, text) for text in self.sure(values)]
+        return [*values[:count], *[Constant(self.line, None)] * (count - len(values))]
+
+    def declaration(self, node: Declaration) -> None:
+        if len(node.names) == 1 and not node.names[0].boxed:
+            self.target = node.names[0].text
+        values = self.adjusted(node.values, len(node.names))
+        self.target = ""
+        for local, value in zip(node.names, values, strict=True):
+            local.is_word = value.is_word
+        if any(local.boxed for local in node.names):
+            for local, value in zip(node.names, values, strict=True):
+                self.declare(local, value)
+        else:
+            pairs = list(zip((local.text for local in node.names), values, strict=True))
+            if not isinstance(values[0], Variable) or values[0].text != node.names[0].text:
+                self.assign(*pairs)
+
+    def declare(self, local: Local, value: Expression) -> None:
+        """Write the first value of a variable."""
+        if local.boxed:
+            [text] = self.sure([value])
+            self.put(f"{local.text} = [{text}]")
+        else:
+            self.assign((local.text, value))
+
+    def local_function(self, node: LocalFunction) -> None:
+        local = node.name
+        if local.boxed:
+            self.put(f"{local.text} = [None]")
+            self.put(f"{local.text}[0] = {self.closure(node.function).quick(self.module)}")
+        else:
+            self.assign((local.text, self.closure(node.function, local)))
+
+    def assignment(self, node: Assignment) -> None:
+        if len(node.targets) == 1 and len(node.values) == 1:
+            [target], [content] = node.targets, node.values
+            place = self.place(target)
+            start = len(self.lines)
+            value = self.value(content)
+            self.settle(place, start)
+            self.store(target, place, value, node.last_line)
+            return
+        places = [[self.fixed(part) for part in self.place(target)] for target in node.targets]
+        values = [self.fixed(value) for value in self.adjusted(node.values, len(places))]
+        for target, place, value in reversed(list(zip(node.targets, places, values, strict=True))):
+            self.store(target, place, value, node.last_line)
+
+    def fixed(self, value: Expression) -> Expression:
+        """Return a value that no assignment changes."""
+        return value if isinstance(value, Constant) else self.held(value)
+
+    def place(self, target: Name | Field) -> list[Expression]:
+        """Return table and key of what is to be assigned, if it has them."""
+        return [] if isinstance(target, Name) else self.values((target.table, target.key))
+
+    def store(self, target: Name | Field, place: list[Expression], value: Expression, line: int) -> None:
+        """Write one assignment."""
+        if isinstance(target, Name) and target.local is not None:
+            local = target.local
+            self.assign((f"{local.text}[0]" if local.boxed else local.text, value))
+            return
+        if isinstance(target, Name):
+            place = [self.environment(), Constant(target.line, target.name)]
+            if self.module.are_fixed:
+                place[0] = Constant(target.line, self.known.strings)  # as frozen as the global variables
+        table, key = place
+        self.steps += ELEMENT_STEPS
+        quick = []
+        if not is_countable(key) and not (isinstance(key, Constant) and type(key.constant) is bytes):
+            key = key if is_constant(key) else self.held(key)
+            text = key.quick(self.module)
+            quick = [f"if {text} is None or {text} != {text}: raise AGAIN"]
+        self.line = line
+        whole = Store(line, table, key, value)
+        self.attempt([*quick, whole.quick(self.module)], [f"again({self.module.slow(whole)})"])
+
+    # ------------------------------------------------------------------------- flow
+
+    def test(self, node: Node) -> str:
+        """Return Python that is true if a condition holds."""
+        condition = self.value(node)
+        if not condition.fails:
+            return condition.test(self.module)
+        name = self.module.temporary()
+        self.assign((name, condition), test=True)
+        return name
+
+    def cases(self, cases: Sequence[tuple[Node, list[Statement]]], otherwise: list[Statement]) -> None:
+        """Write `if ... elseif ... else ...`. It costs what its longest way does."""
+        depth, more, longest = self.depth, "", 0
+        if len(cases) > _CASES_MAX:
+            more = self.module.temporary()
+            self.put(f"{more} = False")
+        for place, (condition, body) in enumerate(cases[:_CASES_MAX]):
+            if place:
+                self.put("else:")
+                self.depth += 1
+            before = len(self.lines)
+            test, word = self.test(condition), "if"
+            if place and len(self.lines) == before:  # nothing has to be done before the test
+                self.lines.pop()
+                self.depth -= 1
+                word = "elif"
+            self.put(f"{word} {test}:")
+            steps = self.steps
+            self.inner(body)
+            longest, self.steps = max(longest, self.steps), steps
+        if more or otherwise:
+            self.put("else:")
+            self.depth += 1
+            if more:
+                self.put(f"{more} = True")
+            else:
+                self.depth -= 1
+                self.inner(otherwise)
+        self.steps = max(longest, self.steps)
+        self.depth = depth
+        if more:
+            self.put(f"if {more}:")
+            self.depth += 1
+            self.cases(cases[_CASES_MAX:], otherwise)
+            self.depth -= 1
+
+    def give_back(self, nodes: Sequence[Node]) -> None:
+        """Write `return`."""
+        if len(nodes) == 1 and isinstance(nodes[0], Call):
+            name = self.module.temporary()
+            self.call(nodes[0], f"{name} = ", tail=True)
+            text = name
+        elif len(nodes) == 1 and not isinstance(nodes[0], Rest):
+            [text] = self.sure([self.value(nodes[0])])
+        else:
+            text = packed(self.listed(nodes))
+        self.put(LEAVE)
+        self.put(f"return {text}")
+
+    def enter_loop(self, head: str) -> tuple[int, int]:
+        """Write the head of a loop; return what `leave_loop` wants to know."""
+        self.loops += 1
+        if self.loops > LOOPS_MAX:
+            raise LuaSyntaxError(b"%d: chunk has too many syntax levels" % self.line)
+        self.put(head)
+        self.depth += 1
+        steps, self.steps = self.steps, 1
+        return len(self.lines), steps
+
+    def leave_loop(self, start: tuple[int, int], counts: bool = True) -> int:
+        """End a loop, whose every round counts its steps; return how many these are."""
+        place, steps = start
+        if counts:
+            site = self.lines[place - 1][2]
+            self.lines[place:place] = [
+                (self.depth, f"run.steps = steps = run.steps - {self.steps}", site),
+                (self.depth, "if steps < 0: run.exhaust()", site),
+            ]
+        elif len(self.lines) == place:
+            self.put("pass")
+        round_steps, self.steps = self.steps, steps
+        self.depth -= 1
+        self.loops -= 1
+        return round_steps
+
+    def loop(self, node: Loop) -> None:
+        """Write `while` and `repeat`."""
+        start = self.enter_loop("while True:")
+        if node.is_while:
+            self.put(f"if not {self.test(node.condition)}: break")
+        self.statements(node.body)
+        if not node.is_while:
+            self.line = node.condition.line
+            self.put(f"if {self.test(node.condition)}: break")
+        self.leave_loop(start)
+
+    def count(self, node: Count) -> None:
+        """Write `for i = 1, 10`. The numbers come in blocks, whose steps are counted together."""
+        bounds = self.sure(self.values(node.bounds))
+        local = node.name
+        name = self.module.temporary() if local.boxed else local.text
+        self.line = node.line
+        start = self.enter_loop(f"for {name} in ")
+        if local.boxed:
+            self.put(f"{local.text} = [{name}]")
+        self.statements(node.body)
+        steps = self.leave_loop(start, counts=False)
+        depth, head, site = self.lines[start[0] - 1]
+        words = ", ".join(["run", str(steps), *bounds])
+        self.lines[start[0] - 1] = depth, f"{head}counted({words}):", site
+
+    def iteration(self, node: Iteration) -> None:
+        """Write `for key, value in ...`."""
+        known, site = self.known_iteration(node)
+        names = [self.module.temporary() if local.boxed else local.text for local in node.names]
+        if known:
+            while len(names) < 2:
+                names.append(self.module.temporary())
+            start = self.enter_loop(f"for {names[0]}, {names[1]} in {known}:")
+            self.lines[-1] = (*self.lines[-1][:2], site)
+            for name in names[2:]:
+                self.put(f"{name} = None")
+        else:
+            function, state, control = (self.fixed(value) for value in self.adjusted(node.values, 3))
+            self.line = node.line
+            called, state_text = function.quick(self.module), state.quick(self.module)
+            step = self.module.temporary()
+            self.put(f"{step} = {control.quick(self.module)}")
+            start = self.enter_loop("while True:")
+            site = Site(node.line, called=called)
+            result = self.module.temporary()
+            self.put(f"{result} = {callee(called)}(run, {state_text}, {step})", site)
+            self.put(f"{', '.join(names)}, = adjust({len(names)}, *spread({result}))")
+            self.put(f"if {names[0]} is None: break")
+            self.put(f"{step} = {names[0]}")
+            self.counts_depth = True
+        for local, name in zip(node.names, names, strict=False):
+            if local.boxed:
+                self.put(f"{local.text} = [{name}]")
+        self.statements(node.body)
+        self.leave_loop(start)
+
+    def known_iteration(self, node: Iteration) -> tuple[str, Site]:
+        """Return Python for `pairs(...)` and `ipairs(...)`, or nothing for other loops."""
+        site = Site(node.line)
+        [call, *others] = node.values
+        if others or not isinstance(call, Call) or not isinstance(call.function, Name) or call.method:
+            return "", site
+        if call.function.local is not None or not self.module.are_fixed:
+            return "", site
+        function = self.known.constants.get(call.function.name)
+        loop = self.known.iterators.get(function) if function is not None else None
+        if loop is None:
+            return "", site
+        words = self.listed(call.arguments)
+        self.line = node.line
+        site = Site(node.line, b"global", call.function.name, loop)
+        return f"{loop}({', '.join(['run', *words])})", site

@@ -1,0 +1,136 @@
+"""Cuts a script into its words."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from balsadb.lua.runtime.failure import LuaSyntaxError
+from balsadb.lua.runtime.numbers import parse_number
+from balsadb.lua.runtime.values import Value
+
+KEYWORDS: Final = frozenset(
+    b"and break do else elseif end false for function if in local nil not or repeat return then true until"
+    b" while".split()
+)
+NAME: Final = b"<name>"
+NUMBER: Final = b"<number>"
+STRING: Final = b"<string>"
+END: Final = b"<eof>"
+WRONG: Final = b"<wrong>"
+"""What is no word. Its value is the error."""
+
+
+class Token(NamedTuple):
+    """A word."""
+
+    kind: bytes
+    """A keyword or a sign as it is, or one of the above."""
+    line: int
+    """Where it ends."""
+    text: bytes
+    """What an error shows of it."""
+    value: Value = None
+    """Of a name, a number or a string."""
+
+
+_TOKEN: Final = re.compile(
+    rb"""(?P<space>[ \t\v\f]+)
+    |(?P<line>\r\n|\n\r|[\r\n])
+    |(?P<name>[A-Za-z_][A-Za-z0-9_]*)
+    |(?P<string>"(?:[^"\\\r\n]|\\(?:\r\n|\n\r|.))*+"|'(?:[^'\\\r\n]|\\(?:\r\n|\n\r|.))*+')
+    |(?P<number>\.?[0-9][0-9.]*(?:[Ee][+-]?)?[A-Za-z0-9_]*)
+    |(?P<comment>--(?!\[=*\[)[^\r\n]*)
+    |(?P<long>(?:--)?\[(?P<level>=*)\[(?P<text>.*?)\](?P=level)\])
+    |(?P<open>(?:--)?\[=*\[)
+    |(?P<bad>\[=+|["'])
+    |(?P<sign>\.\.\.|\.\.|==|~=|<=|>=|.)""",
+    re.VERBOSE | re.DOTALL,
+)
+_LINE: Final = re.compile(rb"\r\n|\n\r|[\r\n]")
+_ESCAPE: Final = re.compile(rb"\\([0-9]{1,3}|\r\n|\n\r|.)", re.DOTALL)
+_ESCAPES: Final = dict(
+    zip(b"abfnrtv\r", (b"\a", b"\b", b"\f", b"\n", b"\r", b"\t", b"\v", b"\n"), strict=True)
+)
+_UNFINISHED: Final = re.compile(rb"""["'](?:[^\\\r\n]|\\(?:\r\n|\n\r|.))*+""", re.DOTALL)
+
+
+class _Wrong(Exception):
+    """What is wrong with a word."""
+
+
+def tokens(source: bytes, chunk: bytes) -> list[Token]:
+    """Return the words of a script, up to the first that is none."""
+    found: list[Token] = []
+    line = 1
+    for match in _TOKEN.finditer(source):
+        kind, text = match.lastgroup, match[0]
+        if kind == "space" or kind == "comment":
+            continue
+        if kind == "line":
+            line += 1
+        elif kind == "name":
+            found.append(Token(text, line, text) if text in KEYWORDS else Token(NAME, line, text, text))
+        elif kind == "sign":
+            shown = text if text >= b" " and text != b"\x7f" else b"char(%d)" % ord(text)
+            found.append(Token(text, line, shown))
+        else:
+            start, line = line, line + len(_LINE.findall(text))
+            try:
+                token = _literal(match, kind or "", text, line)
+            except _Wrong as error:
+                line = start if kind == "number" else line
+                found.append(Token(WRONG, line, b"", failure(chunk, line, *error.args)))
+                return found
+            if token is not None:
+                found.append(token)
+    found.append(Token(END, line, END))
+    return found
+
+
+def failure(chunk: bytes, line: int, message: bytes, near: bytes | None = None) -> LuaSyntaxError:
+    """Return an error about a line."""
+    text = b"%b:%d: %b" % (chunk, line, message)
+    return LuaSyntaxError(text if near is None else text + b" near '%b'" % near.partition(b"\0")[0])
+
+
+def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token | None:
+    """Return a number or a string, or None for a comment of several lines."""
+    if kind == "number":
+        number = parse_number(text)
+        if number is None:
+            raise _Wrong(b"malformed number", text)
+        return Token(NUMBER, line, text, number)
+    if kind == "string":
+        value = text[1:-1]
+        if b"\\" in value:
+            value = _ESCAPE.sub(_unescaped, text)[1:-1]
+        return Token(STRING, line, text[:1] + value + text[:1], value)
+    if kind == "long":
+        level, value = match["level"], match["text"]
+        if not level and b"[[" in value:
+            raise _Wrong(b"nesting of [[...]] is deprecated", b"[")
+        if text.startswith(b"-"):
+            return None
+        first = _LINE.match(value)
+        value = _LINE.sub(b"\n", value[first.end() :] if first else value)
+        return Token(STRING, line, b"[%b[%b]%b]" % (level, value, level), value)
+    if kind == "open":
+        what = b"comment" if text.startswith(b"-") else b"string"
+        raise _Wrong(b"unfinished long " + what, END)
+    if text.startswith(b"["):
+        raise _Wrong(b"invalid long string delimiter", text)
+    rest = _UNFINISHED.match(match.string, match.start())
+    assert rest is not None
+    at_end = rest.end() >= len(match.string) or match.string[rest.end() :] == b"\\"
+    raise _Wrong(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, rest[0]))
+
+
+def _unescaped(escape: re.Match[bytes]) -> bytes:
+    """Return what stands for itself behind a backslash, and what does not."""
+    text = escape[1]
+    if not text.isdigit():
+        return _ESCAPES.get(text[0], text[:1])
+    if int(text) > 255:
+        raise _Wrong(b"escape sequence too large", escape.string[: escape.start()])
+    return bytes([int(text)])

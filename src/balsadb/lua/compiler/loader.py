@@ -1,0 +1,93 @@
+"""Turns a text into functions of Python."""
+
+from __future__ import annotations
+
+import sys
+from types import CodeType
+from typing import Any, Final
+
+from balsadb.lua.compiler.generated import Globals, Module
+from balsadb.lua.compiler.generator import write_module
+from balsadb.lua.compiler.parser import Parser
+from balsadb.lua.runtime.failure import GENERATED, LuaSyntaxError, Site
+from balsadb.lua.runtime.limits import SOURCE_BYTES_MAX
+from balsadb.lua.runtime.support import NAMESPACE
+from balsadb.lua.runtime.values import Function
+
+_FRAMES_MAX: Final = 10_000
+"""Reading takes some functions of Python for each of the levels that a text may have."""
+_CHANGING: Final = frozenset((b"_G", b"coroutine", b"getfenv", b"load", b"loadstring", b"setfenv"))
+"""Global variables through which a script can change what the others mean, or stop functions in the
+middle."""
+_NAME_BYTES_MAX: Final = 60
+"""Length of a chunk's name in errors, as in Lua."""
+
+
+class Chunk:
+    """A text that was read."""
+
+    def __init__(
+        self,
+        source: bytes,
+        full_name: bytes,
+        known: Globals,
+        outermost: Globals | None = None,
+        is_loaded: bool = False,
+    ) -> None:
+        """Read a text. Raises LuaSyntaxError.
+
+        `outermost` is what is known outside of all functions, if that is something else, and `is_loaded` is
+        for a text that a script has made.
+        """
+        name = shown_name(full_name)
+        if len(source) > SOURCE_BYTES_MAX:
+            raise LuaSyntaxError(b"%b:1: chunk has more than %d bytes" % (name, SOURCE_BYTES_MAX))
+        limit = sys.getrecursionlimit()
+        sys.setrecursionlimit(limit + _FRAMES_MAX)
+        try:
+            parser = Parser(source, name)
+            main = parser.parse()
+            are_fixed = not is_loaded and not parser.globals.keys() & _CHANGING
+            items = frozenset(
+                name for name in known.words if are_fixed and parser.items[name] == parser.globals[name]
+            )
+            module = Module(known, are_fixed, items)
+            write_module(module, main, outermost or known, name)
+            self.lines = len(module.lines)
+            """Of Python."""
+            code = compile(module.text(), GENERATED, "exec", dont_inherit=True)
+        finally:
+            sys.setrecursionlimit(limit)
+        self.are_fixed = module.are_fixed
+        self.items = {name: parser.longest[name] for name in items}
+        """Tables of words of which the text only takes single ones, with the highest number of those."""
+        self._code: CodeType = code
+        sites = (Site(0), *(site for _, _, site in module.lines))
+        self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
+        self._namespace |= {"source": full_name.partition(b"\0")[0], "sites": sites}
+        self._main = self._make()
+
+    def main(self) -> Function:
+        """Return the text as a function. One whose functions can change is made anew for each run."""
+        return self._main if self.are_fixed else self._make()
+
+    def _make(self) -> Function:
+        namespace = self._namespace.copy()
+        exec(self._code, namespace)
+        main: Function = namespace["main"]
+        return main
+
+
+def shown_name(name: bytes) -> bytes:
+    """Return a chunk's name as errors show it: text that was loaded stands for itself."""
+    name = name.partition(b"\0")[0]
+    if name.startswith((b"=", b"@")):
+        is_long = len(name) > _NAME_BYTES_MAX - 8
+        if name.startswith(b"="):
+            return name[1:_NAME_BYTES_MAX]
+        return b"..." + name[8 - _NAME_BYTES_MAX :] if is_long else name[1:]
+    room = _NAME_BYTES_MAX - len(b' [string "..."] ') - 1
+    line = name.splitlines()[0] if name else b""
+    if line != name or len(line) > room:
+        line = line[:room] + b"..."
+    return b'[string "%b"]' % line

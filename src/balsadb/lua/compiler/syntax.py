@@ -1,0 +1,289 @@
+"""The syntax tree of a script."""
+
+from __future__ import annotations
+
+from balsadb.lua.runtime.values import Value
+
+
+class Local:
+    """A local variable."""
+
+    __slots__ = ("captured", "counts", "function", "is_word", "name", "reassigned", "text")
+
+    def __init__(self, name: bytes, function: Function, text: str) -> None:
+        self.name = name
+        self.function = function
+        """The one that declares it."""
+        self.text = text
+        """Its name in Python."""
+        self.captured = False
+        """Whether an inner function uses it."""
+        self.reassigned = False
+        """Whether it changes after its declaration."""
+        self.counts = False
+        """Whether it is the variable of a loop over numbers."""
+        self.is_word = False
+        """Whether its only value is one of the client's words."""
+
+    @property
+    def boxed(self) -> bool:
+        """Whether functions share it as a list of one item. Those that never change are given as values."""
+        return self.captured and self.reassigned
+
+
+class Node:
+    """An expression."""
+
+    __slots__ = ("height", "line")
+    height: int
+
+    def __init__(self, line: int, *parts: Node) -> None:
+        self.line = line
+        height = 0
+        for part in parts:
+            if part.height > height:
+                height = part.height
+        self.height = height + 1
+
+
+class Literal(Node):
+    """nil, a boolean, a number, a string."""
+
+    __slots__ = ("value",)
+
+    def __init__(self, line: int, value: Value) -> None:
+        super().__init__(line)
+        self.value = value
+
+
+class Name(Node):
+    """A variable: a local one, or a global one of this name."""
+
+    __slots__ = ("local", "name")
+
+    def __init__(self, line: int, name: bytes, local: Local | None) -> None:
+        super().__init__(line)
+        self.name = name
+        self.local = local
+
+
+class Field(Node):
+    """`table[key]`."""
+
+    __slots__ = ("key", "table")
+
+    def __init__(self, line: int, table: Node, key: Node) -> None:
+        super().__init__(line, table, key)
+        self.table = table
+        self.key = key
+
+
+class Call(Node):
+    """`function(...)`, or `function:method(...)`."""
+
+    __slots__ = ("arguments", "function", "method")
+
+    def __init__(self, line: int, function: Node, arguments: list[Node], method: bytes | None = None) -> None:
+        super().__init__(line, function, *arguments)
+        self.function = function
+        self.arguments = arguments
+        self.method = method
+
+
+class Unary(Node):
+    """`-a`, `#a`, `not a`."""
+
+    __slots__ = ("operand", "operator")
+
+    def __init__(self, line: int, operator: bytes, operand: Node) -> None:
+        super().__init__(line, operand)
+        self.operator = operator
+        self.operand = operand
+
+
+class Binary(Node):
+    """`a + b`, `a and b` and so on."""
+
+    __slots__ = ("left", "operator", "right")
+
+    def __init__(self, line: int, operator: bytes, left: Node, right: Node) -> None:
+        super().__init__(line, left, right)
+        self.operator = operator
+        self.left = left
+        self.right = right
+
+
+class Parenthesis(Node):
+    """`(a)`: of several values the first."""
+
+    __slots__ = ("inner",)
+
+    def __init__(self, line: int, inner: Node) -> None:
+        super().__init__(line, inner)
+        self.inner = inner
+
+
+class Rest(Node):
+    """`...`"""
+
+    __slots__ = ()
+
+
+class Constructor(Node):
+    """`{a, b, x = c}`."""
+
+    __slots__ = ("fields",)
+
+    def __init__(self, line: int, fields: list[tuple[Node | None, Node]]) -> None:
+        super().__init__(line, *(part for field in fields for part in field if part is not None))
+        self.fields = fields
+        """Keys and values. Those without a key are numbered."""
+
+
+class Function(Node):
+    """`function (...) ... end`."""
+
+    __slots__ = ("body", "number", "old_rest", "parameters", "rest", "upvalues", "uses_rest")
+
+    def __init__(self, line: int, number: int) -> None:
+        super().__init__(line)
+        self.number = number
+        self.parameters: list[Local] = []
+        self.rest = False
+        """Whether it takes any number of arguments."""
+        self.uses_rest = False
+        """Whether `...` occurs in it."""
+        self.old_rest: Local | None = None
+        """The variable `arg`, a table of the rest in functions that declare `...` and don't use it."""
+        self.upvalues: dict[Local, None] = {}
+        """Variables of surrounding functions that it uses, or one inside it."""
+        self.body: list[Statement] = []
+
+
+class Statement:
+    """Something that is done."""
+
+    __slots__ = ("line",)
+
+    def __init__(self, line: int) -> None:
+        self.line = line
+
+
+class Declaration(Statement):
+    """`local a, b = ...`"""
+
+    __slots__ = ("names", "values")
+
+    def __init__(self, line: int, names: list[Local], values: list[Node]) -> None:
+        super().__init__(line)
+        self.names = names
+        self.values = values
+
+
+class LocalFunction(Statement):
+    """`local function f() ... end`."""
+
+    __slots__ = ("function", "name")
+
+    def __init__(self, line: int, name: Local, function: Function) -> None:
+        super().__init__(line)
+        self.name = name
+        self.function = function
+
+
+class Assignment(Statement):
+    """`a, b.c = ...`"""
+
+    __slots__ = ("last_line", "targets", "values")
+
+    def __init__(self, line: int, targets: list[Name | Field], values: list[Node], last_line: int) -> None:
+        super().__init__(line)
+        self.last_line = last_line
+        """Where it ends, which is what errors name."""
+        self.targets = targets
+        self.values = values
+
+
+class Execution(Statement):
+    """A call whose results are not used."""
+
+    __slots__ = ("call",)
+
+    def __init__(self, line: int, call: Call) -> None:
+        super().__init__(line)
+        self.call = call
+
+
+class Block(Statement):
+    """`do ... end`."""
+
+    __slots__ = ("body",)
+
+    def __init__(self, line: int, body: list[Statement]) -> None:
+        super().__init__(line)
+        self.body = body
+
+
+class If(Statement):
+    """`if a then ... elseif b then ... else ... end`."""
+
+    __slots__ = ("cases", "otherwise")
+
+    def __init__(
+        self, line: int, cases: list[tuple[Node, list[Statement]]], otherwise: list[Statement]
+    ) -> None:
+        super().__init__(line)
+        self.cases = cases
+        self.otherwise = otherwise
+
+
+class Loop(Statement):
+    """`while a do ... end`, or `repeat ... until a`."""
+
+    __slots__ = ("body", "condition", "is_while")
+
+    def __init__(self, line: int, condition: Node, body: list[Statement], is_while: bool) -> None:
+        super().__init__(line)
+        self.condition = condition
+        self.body = body
+        self.is_while = is_while
+
+
+class Count(Statement):
+    """`for i = a, b, c do ... end`."""
+
+    __slots__ = ("body", "bounds", "name")
+
+    def __init__(self, line: int, name: Local, bounds: list[Node], body: list[Statement]) -> None:
+        super().__init__(line)
+        self.name = name
+        self.bounds = bounds
+        self.body = body
+
+
+class Iteration(Statement):
+    """`for a, b in ... do ... end`."""
+
+    __slots__ = ("body", "names", "values")
+
+    def __init__(self, line: int, names: list[Local], values: list[Node], body: list[Statement]) -> None:
+        super().__init__(line)
+        self.names = names
+        self.values = values
+        self.body = body
+
+
+class Return(Statement):
+    """`return ...`"""
+
+    __slots__ = ("values",)
+
+    def __init__(self, line: int, values: list[Node]) -> None:
+        super().__init__(line)
+        self.values = values
+
+
+class Break(Statement):
+    """`break`."""
+
+    __slots__ = ()

@@ -1,0 +1,136 @@
+"""Libraries as FUNCTION LOAD keeps them, and their functions as FCALL runs them.
+
+A library's text runs anew for each call, and registers its functions anew. So what a function leaves in the
+variables around it is gone after the call, on every node. Redis keeps it in the memory of one server.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import Any, Final
+
+from balsadb.lua.compiler.loader import Chunk
+from balsadb.lua.execution import MISTAKES, Program, error_text, execute, give_globals, mistake_text
+from balsadb.lua.runtime.arrays import array
+from balsadb.lua.runtime.failure import LimitExceeded, LuaError, LuaSyntaxError
+from balsadb.lua.runtime.host import Host
+from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.lua.runtime.records import Described, Kept
+from balsadb.lua.runtime.replies import error_table
+from balsadb.lua.runtime.run import FRAMES_MAX, Run
+from balsadb.lua.runtime.values import Value
+from balsadb.lua.script import shebang
+from balsadb.lua.stdlib.environment import FUNCTION, LOADING
+from balsadb.lua.stdlib.registration import FLAGS, NAME, NAME_ERROR, Registered
+
+_TIMEOUT: Final = b"ERR FUNCTION LOAD timeout: the library took more than %d steps to load" % STEPS_MAX
+_QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
+
+
+class _Loading(Host):
+    """The host of a library that loads."""
+
+    def __init__(self, is_legacy: bool) -> None:
+        self._is_legacy = is_legacy
+
+    def is_legacy(self) -> bool:
+        return self._is_legacy
+
+
+class Library:
+    """A library that was read."""
+
+    def __init__(self, source: bytes, is_legacy: bool = False, kept: Kept | None = None) -> None:
+        """Read it, and run it unless its functions were `kept`. Raises LuaSyntaxError with the reply."""
+        name, text = split_library(source)
+        try:
+            self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
+        except LuaSyntaxError as error:
+            raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
+        self.kept = kept or Kept(name, source, self._describe(_Loading(is_legacy)))
+        self.functions = {each.name: LibraryFunction(self, each) for each in self.kept.functions}
+
+    def _describe(self, host: Host) -> tuple[Described, ...]:
+        """Run the library's text, and return what it says of its functions. Raises LuaSyntaxError."""
+        run, limit = Run(host), sys.getrecursionlimit()
+        sys.setrecursionlimit(limit + FRAMES_MAX)
+        try:
+            found = self.register(run)
+        except LimitExceeded:
+            raise LuaSyntaxError(_TIMEOUT) from None
+        except (LuaError, TypeError) as error:
+            raise LuaSyntaxError(b"ERR Error registering functions: " + error_text(run, error)) from None
+        except MISTAKES as error:
+            if not run.is_legacy:
+                raise
+            raise LuaSyntaxError(mistake_text(error)) from error
+        finally:
+            sys.setrecursionlimit(limit)
+        if not found:
+            raise LuaSyntaxError(b"ERR No functions registered")
+        described = [
+            Described(name, one.description, tuple(flag for flag in FLAGS if flag in one.flags))
+            for name, one in found.items()
+        ]
+        return tuple(described)
+
+    def register(self, run: Run) -> dict[bytes, Registered]:
+        """Run the library's text, and return its functions by their names. Raises what a script can raise."""
+        found: dict[bytes, Registered] = {}
+        run.registered = found
+        if not self._chunk.are_fixed:
+            give_globals(run, LOADING)
+        self._chunk.main()(run)
+        run.registered = None
+        if not self._chunk.are_fixed:
+            give_globals(run, FUNCTION)
+        return found
+
+
+class LibraryFunction(Program):
+    """What FCALL runs."""
+
+    def __init__(self, library: Library, described: Described) -> None:
+        super().__init__()
+        self.flags = frozenset(described.flags)
+        self.described = described
+        self._library = library
+
+    def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
+        name = self.described.name
+
+        def call(run: Run) -> Value:
+            found = self._library.register(run)
+            if name not in found and not run.is_legacy:  # the text has gone another way this time
+                raise LuaError(error_table(b"ERR Function not found"))
+            return found[name].function(run, array([*keys]), array([*arguments]))
+
+        return execute(run, call, name)
+
+
+def split_library(source: bytes) -> tuple[bytes, bytes]:
+    """Return the name in a first line like `#!lua name=mylib`, and the rest of the library.
+
+    Raises LuaSyntaxError.
+    """
+    if not source.startswith(b"#!"):
+        raise LuaSyntaxError(b"ERR Missing library metadata")
+    found = shebang(source)
+    if found is None:
+        raise LuaSyntaxError(b"ERR Invalid library metadata")
+    (engine, *words), text = found
+    name = None
+    for word in words:
+        if not word.lower().startswith(b"name="):
+            raise LuaSyntaxError(b"ERR Invalid metadata value given: " + word)
+        if name is not None:
+            raise LuaSyntaxError(b"ERR Invalid metadata value, name argument was given multiple times")
+        name = _QUOTED.sub(rb"\2", word[5:])
+    if name is None:
+        raise LuaSyntaxError(b"ERR Library name was not given")
+    if NAME.fullmatch(name) is None:
+        raise LuaSyntaxError(NAME_ERROR)
+    if engine.lower() != b"#!lua":
+        raise LuaSyntaxError(b"ERR Engine '%b' not found" % engine[2:])
+    return name, text

@@ -1,0 +1,1 @@
+"""What compiled scripts run on: Lua's values and operations, and the limits of a run."""

@@ -1,0 +1,94 @@
+"""Commands that a script gives: their words, their cost in steps, and their replies as values of Lua."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from balsadb.lua.runtime.failure import LuaError
+from balsadb.lua.runtime.limits import (
+    FREE_WORDS,
+    ITEM_STEPS,
+    SHORT_BYTES_MAX,
+    WORD_BYTES_A_STEP,
+    WORD_BYTES_MAX,
+    WORD_STEPS,
+)
+from balsadb.lua.runtime.numbers import number_word
+from balsadb.lua.runtime.replies import error_table, from_reply
+from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.values import FALSE, Value
+
+_FALSE: Final = FALSE  # an imported name is looked up each time, compiled or not
+_CALL_STEPS: Final = 40
+"""What a command costs at least."""
+
+
+def words_of(values: list[Value]) -> list[bytes]:
+    """Turn values into the words of a command, and return them."""
+    if not values:
+        raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
+    for place in range(len(values)):
+        value = values[place]
+        if not isinstance(value, bytes):
+            values[place] = _word_of_number(value)
+        elif len(value) > WORD_BYTES_MAX:
+            raise LuaError(error_table(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)"))
+    return values
+
+
+def _word_of_number(value: Value) -> bytes:
+    if not isinstance(value, float):
+        raise LuaError(error_table(b"ERR Lua redis lib command arguments must be strings or integers"))
+    return number_word(value)
+
+
+def _ask(run: Run, words: list[bytes]) -> Any:
+    """Return the reply of a command. Its price follows from its words, and from what is made of the reply."""
+    if run.registered is not None:
+        raise LuaError(error_table(b"ERR a library can't run commands while it loads"))
+    if run.is_legacy:
+        reply = run.host.call(words)
+        run.spend(ITEM_STEPS * run.host.looked())
+        return reply
+    steps = sum(len(word) for word in words) // WORD_BYTES_A_STEP
+    run.spend(steps + WORD_STEPS * (len(words) - FREE_WORDS) if len(words) > FREE_WORDS else steps)
+    reply = run.host.call(words)
+    run.look(run.host.looked())
+    return reply
+
+
+def call(run: Run, values: list[Value]) -> Value:
+    """Do `redis.call`, which raises the error of a command."""
+    run.steps -= _CALL_STEPS
+    return _result(run, _ask(run, words_of(values)))
+
+
+def call_as_statement(run: Run, values: list[Value]) -> None:
+    """Do the same, at the same price, where the script does not take the result."""
+    run.steps -= _CALL_STEPS
+    reply = _ask(run, words_of(values))
+    if type(reply) is not int and not run.host.is_ok(reply):
+        _result(run, reply)
+
+
+def _result(run: Run, reply: Any) -> Value:
+    if isinstance(reply, bytes) and len(reply) <= SHORT_BYTES_MAX:
+        return reply
+    if type(reply) is int:
+        return float(reply)
+    if reply is None and not run.resp3:
+        return _FALSE
+    found = from_reply(run, reply)
+    if type(reply) is run.host.forms().error:
+        raise LuaError(found)
+    return found
+
+
+def pcall(run: Run, values: list[Value]) -> Value:
+    """Do `redis.pcall`, which returns it."""
+    run.spend(_CALL_STEPS)
+    try:
+        words = words_of(values)
+    except LuaError as error:
+        return error.value
+    return from_reply(run, _ask(run, words))

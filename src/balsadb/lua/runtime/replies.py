@@ -1,0 +1,152 @@
+"""Replies of commands as values of Lua, and the other way round, both as Redis does it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from balsadb.lua.runtime.arrays import array, ordered_keys
+from balsadb.lua.runtime.failure import LuaError
+from balsadb.lua.runtime.limits import REPLY_DEPTH_MAX
+from balsadb.lua.runtime.numbers import to_long
+from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
+from balsadb.util.doubles import shortest
+
+_TABLE: Final = Table  # an imported name is looked up each time, compiled or not
+
+
+def error_table(text: bytes) -> Table:
+    """Return an error as scripts see it."""
+    return Table({b"err": text})
+
+
+# ---------------------------------------------------------------------------- into the script
+
+
+def from_reply(run: Run, reply: Any) -> Value:
+    """Return what a command has answered as a value of Lua."""
+    kind = type(reply)
+    if kind is bytes:
+        run.spend_bytes(len(reply))
+        return reply
+    if kind is int:
+        return float(reply)
+    if reply is None:
+        return None if run.resp3 else FALSE
+    if kind is list:
+        run.spend(4 * len(reply))
+        return array([item if type(item) is bytes else from_reply(run, item) for item in reply])
+    if kind is bool:
+        return (TRUE if reply else FALSE) if run.resp3 else float(reply)
+    if kind is float:
+        return Table({b"double": reply}) if run.resp3 else shortest(reply)
+    return _from_form(run, reply)
+
+
+def _from_form(run: Run, reply: Any) -> Value:
+    forms, kind = run.host.forms(), type(reply)
+    if kind is forms.error:
+        return Table({b"err": reply.text, b"ignore_error_stats_update": TRUE})
+    if kind is forms.status:
+        status = _TABLE()
+        status[b"ok"] = reply.text
+        return status
+    if kind is forms.null_array:
+        return None if run.resp3 else FALSE
+    if kind is forms.lines:
+        verbatim = Table({b"string": reply.text, b"format": b"txt"})
+        return Table({b"verbatim_string": verbatim}) if run.resp3 else reply.text
+    if kind is forms.distinct:
+        items = [from_reply(run, item) for item in reply.items]
+        run.spend(8 * len(items))
+        return Table({b"set": Table(dict.fromkeys(items, TRUE))}) if run.resp3 else array(items)
+    pairs = [(from_reply(run, key), from_reply(run, value)) for key, value in reply.pairs]
+    run.spend(16 * len(pairs))
+    if not run.resp3:
+        return array([item for pair in pairs for item in pair])
+    return Table({b"map": Table(pairs)}) if kind is forms.mapping else array([array(pair) for pair in pairs])
+
+
+# -------------------------------------------------------------------------- out of the script
+
+_LONG: Final = 2.0**63
+_LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
+
+
+def _line(text: bytes) -> bytes:
+    """Return a text as a simple string can have it."""
+    return text.partition(b"\0")[0].translate(_LINE_ENDS)
+
+
+def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
+    """Return a value of Lua as a reply."""
+    if type(value) is bytes:
+        run.answer(len(value))
+        return value
+    if type(value) is float:
+        return int(value) if -_LONG <= value < _LONG else to_long(value)
+    if type(value) is Boolean:
+        if run.resp3:
+            return value is TRUE
+        return 1 if value is TRUE else None
+    if type(value) not in TABLES:
+        return None
+    if depth > REPLY_DEPTH_MAX:
+        raise LuaError(error_table(b"ERR reached lua stack limit"))
+    run.spend(20 + 4 * len(value))
+    special = _special(run, value, depth) if len(value) < 3 or get(value, 1.0) is None else None
+    if special is not None:
+        return special
+    items = []
+    size = 0
+    for number in range(1, len(value) + 1):
+        item = get(value, float(number))
+        if item is None:
+            break
+        if type(item) is bytes:
+            size += len(item)
+            items.append(item)
+        else:
+            items.append(to_reply(run, item, depth + 1))
+    run.answer(size)
+    return items
+
+
+def _special(run: Run, table: Table, depth: int) -> Any:
+    """Return what a table with one of Redis' fields stands for, or None."""
+    forms = run.host.forms()
+    verbatim: Value
+    fields: Value
+    members: Value
+    for name, make in (b"err", forms.error), (b"ok", forms.status):
+        text = get(table, name)
+        if type(text) is bytes:
+            run.answer(len(text))
+            return make(_line(text))
+    number = get(table, b"double")
+    if type(number) is float:
+        return number
+    text = get(table, b"big_number")
+    if type(text) is bytes:
+        run.answer(len(text))
+        return text.translate(_LINE_ENDS)
+    verbatim = get(table, b"verbatim_string")
+    if type(verbatim) in TABLES:
+        lines: Value = get(verbatim, b"string")
+        if type(lines) is type(get(verbatim, b"format")) is bytes:
+            run.answer(len(lines))
+            return forms.lines(lines)
+    fields = get(table, b"map")
+    if type(fields) in TABLES:
+        return forms.mapping(
+            [
+                (to_reply(run, key, depth + 1), to_reply(run, fields[key], depth + 1))
+                for key in ordered_keys(fields)
+                if get(fields, key) is not None
+            ]
+        )
+    members = get(table, b"set")
+    if type(members) in TABLES:
+        found = [key for key in ordered_keys(members) if get(members, key) is not None]
+        return forms.distinct([to_reply(run, key, depth + 1) for key in found])
+    return None

@@ -1,0 +1,186 @@
+"""What generated code calls, beside the functions of the library."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from itertools import chain, count
+from types import FunctionType
+from typing import Any, Final
+
+from balsadb.lua.compiler.expressions import FAILED, Expression
+from balsadb.lua.runtime.arrays import array, length, ordered_keys
+from balsadb.lua.runtime.failure import wrong_type
+from balsadb.lua.runtime.loops import counted
+from balsadb.lua.runtime.numbers import COUNTED, number_of, number_text
+from balsadb.lua.runtime.operations import is_true, modulo, put, raise_to, weigh
+from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.values import (
+    ABSENT,
+    FALSE,
+    TABLES,
+    TRUE,
+    Again,
+    Function,
+    Table,
+    TableWithMetatable,
+    Value,
+    get,
+)
+
+_AGAIN_STEPS: Final = 40
+"""What it costs that a quick way fails: Python's error takes a microsecond."""
+
+
+def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
+    """Calculate an expression with all its rules."""
+    expression, names = slow
+    run.spend(_AGAIN_STEPS)
+    return expression.value(run, dict(zip(names, variables, strict=True)))
+
+
+def test_again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> bool:
+    """Tell whether a condition holds."""
+    return is_true(again(run, slow, *variables))
+
+
+def function_of(table: TableWithMetatable) -> Function:
+    """Return what is called for a table.
+
+    It has no `__call__`: Python runs that through C, and each version bounds the depth of C otherwise.
+    """
+
+    def call_table(run: Run, *arguments: Value) -> Value:
+        handler = get(table.metatable, b"__call")
+        if type(handler) is not FunctionType:
+            raise Again
+        return handler(run, table, *arguments)
+
+    return call_table
+
+
+# -------------------------------------------------------------------------- many values
+
+
+def adjust(size: int, *values: Value) -> tuple[Value, ...]:
+    """Return exactly `size` values."""
+    return (values + (None,) * (size - len(values)))[:size]
+
+
+def spread(result: Value) -> tuple[Value, ...]:
+    """Return what a function has returned as a tuple."""
+    return result if type(result) is tuple else (result,)
+
+
+def extend(run: Run, table: Table, number: int, values: tuple[Value, ...]) -> None:
+    """Set the fields behind number `number`."""
+    run.spend(4 * len(values))
+    for place, value in enumerate(values, start=number + 1):
+        table[float(place)] = value
+
+
+def numbered(run: Run, values: tuple[Value, ...]) -> Table:
+    """Return the table that was called `arg`."""
+    run.spend(4 * len(values))
+    table = array(values)
+    table[b"n"] = float(len(values))
+    return table
+
+
+# -------------------------------------------------------------------------------- loops
+
+
+def pairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[Value, Value]]:
+    """Loop over a table as `pairs` does."""
+    if type(table) not in TABLES:
+        raise wrong_type(1, b"table", table)
+    run.spend(2 * len(table))
+    return _pairs(table)
+
+
+def _pairs(table: Table) -> Iterator[tuple[Value, Value]]:
+    for key in ordered_keys(table):
+        value = get(table, key)
+        if value is not None:
+            yield key, value
+
+
+def ipairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[float, Value]]:
+    """Loop over a table as `ipairs` does."""
+    if type(table) not in TABLES:
+        raise wrong_type(1, b"table", table)
+    return _ipairs(table)
+
+
+def _ipairs(table: Table) -> Iterator[tuple[float, Value]]:
+    for number in chain(COUNTED, count(COUNTED[-1] + 1)):
+        value = get(table, number)
+        if value is None:
+            return
+        yield number, value
+
+
+# -------------------------------------------------- scripts that treat functions as values
+
+
+def environment(run: Run, function: Any) -> Table:
+    """Return the global variables of a function."""
+    own: Table | None = getattr(function, "environment", None)
+    return run.environment if own is None else own
+
+
+def inherit(run: Run, function: Any, maker: Any) -> None:
+    """Give a new function the global variables of the one that makes it."""
+    found = getattr(maker, "environment", None)
+    if found is not None:
+        function.environment = found
+
+
+def invoke(run: Run, function: Value, *arguments: Value) -> Generator[Value, Value, Value]:
+    """Call a function from a coroutine, which it may suspend."""
+    twin = getattr(function, "twin", None)
+    if twin is not None:
+        return (yield from twin(run, *arguments))
+    if function is run.suspend:
+        return (yield arguments)
+    if isinstance(function, TableWithMetatable):
+        function = function_of(function)
+    return function(run, *arguments)
+
+
+NAMESPACE: Final[dict[str, Any]] = {
+    "__builtins__": {},
+    "AGAIN": Again,
+    "FAILED": FAILED,
+    "FALSE": FALSE,
+    "NIL": None,
+    "TRUE": TRUE,
+    "Table": Table,
+    "TableWithMetatable": TableWithMetatable,
+    "adjust": adjust,
+    "again": again,
+    "bytes": bytes,
+    "counted": counted,
+    "environment": environment,
+    "extend": extend,
+    "float": float,
+    "function_of": function_of,
+    "inherit": inherit,
+    "invoke": invoke,
+    "ipairs_of": ipairs_of,
+    "join": b"".join,
+    "len": len,
+    "length": length,
+    "modulo": modulo,
+    "number_text": number_text,
+    "number_of": number_of,
+    "numbered": numbered,
+    "pairs_of": pairs_of,
+    "power": raise_to,
+    "put": put,
+    "spread": spread,
+    "test_again": test_again,
+    "tuple": tuple,
+    "type": type,
+    "weigh": weigh,
+}
+"""Every name that generated code has but for its own."""

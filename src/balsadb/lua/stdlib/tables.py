@@ -1,0 +1,237 @@
+"""`table`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.lua.runtime.arrays import border, ordered_keys
+from balsadb.lua.runtime.failure import LuaError, error
+from balsadb.lua.runtime.numbers import COUNTED, to_string
+from balsadb.lua.runtime.operations import call, first, is_true, less, put
+from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.values import ABSENT, TYPE_NAMES, FrozenTable, Function, Table, Value, get
+from balsadb.lua.stdlib import arguments
+
+_NUMBER_STEPS: Final = 8
+"""What it costs to write a number."""
+
+
+def _set(run: Run, table: Table, place: int, value: Value) -> None:
+    if isinstance(table, FrozenTable):
+        raise LuaError(b"Attempt to modify a readonly table")
+    put(run, table, float(place), value)
+
+
+def concat(
+    run: Run,
+    value: Value = ABSENT,
+    separator: Value = ABSENT,
+    first: Value = ABSENT,
+    last: Value = ABSENT,
+    *_: Value,
+) -> Value:
+    between = arguments.string(2, separator, b"")
+    table = arguments.table(1, value)
+    start = arguments.integer(3, first, 1)
+    end = border(table) if last is ABSENT or last is None else arguments.integer(4, last)
+    if end < start:
+        return b""
+    parts: list[bytes] = []
+    size = 0
+    for place in range(start, end + 1):
+        part = get(table, float(place))
+        if type(part) is not bytes:
+            text = to_string(part)
+            if text is None:
+                kind = TYPE_NAMES[type(part)]
+                raise error(b"invalid value (%b) at index %d in table for 'concat'" % (kind, place))
+            part = text
+            run.spend(_NUMBER_STEPS)
+        parts.append(part)
+        size += len(part) + len(between)
+        if not len(parts) % 256:
+            run.spend(256)
+            run.spend_bytes(size)
+            size = 0
+    run.spend(len(parts) % 256)
+    run.spend_bytes(size)
+    return between.join(parts)
+
+
+def foreach(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value) -> Value:
+    table = arguments.table(1, value)
+    called = arguments.function(2, function)
+    run.spend(len(table))
+    for key in ordered_keys(table):
+        item = get(table, key)
+        if item is not None:
+            found = first(call(run, called, key, item))
+            if found is not None:
+                return found
+    return ()
+
+
+def foreachi(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value) -> Value:
+    table = arguments.table(1, value)
+    called = arguments.function(2, function)
+    for place in range(1, border(table) + 1):
+        found = first(call(run, called, float(place), get(table, float(place))))
+        if found is not None:
+            return found
+    return ()
+
+
+def getn(run: Run, value: Value = ABSENT, *_: Value) -> Value:
+    return float(border(arguments.table(1, value)))
+
+
+def setn(run: Run, value: Value = ABSENT, *_: Value) -> Value:
+    arguments.table(1, value)
+    raise error(b"'setn' is obsolete")
+
+
+def maxn(run: Run, value: Value = ABSENT, *_: Value) -> Value:
+    table = arguments.table(1, value)
+    run.spend(len(table))
+    return max((key for key, item in table.items() if type(key) is float and item is not None), default=0.0)
+
+
+def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
+    table = arguments.table(1, value)
+    end = border(table) + 1
+    if len(given) == 1:
+        _set(run, table, end, given[0])
+        return ()
+    if len(given) != 2:
+        raise error(b"wrong number of arguments to 'insert'")
+    place = arguments.integer(2, given[0])
+    run.spend(max(0, 1 - place))  # nothing is there, which costs nothing to move but time
+    for upper in range(max(end, place), place, -1):
+        _set(run, table, upper, get(table, float(upper - 1)))
+    _set(run, table, place, given[1])
+    return ()
+
+
+def remove(run: Run, value: Value = ABSENT, position: Value = ABSENT, *_: Value) -> Value:
+    table = arguments.table(1, value)
+    end = border(table)
+    place = arguments.integer(2, position, end)
+    if not 1 <= place <= end:
+        return ()
+    found = get(table, float(place))
+    for lower in range(place, end):
+        _set(run, table, lower, get(table, float(lower + 1)))
+    _set(run, table, end, None)
+    return found
+
+
+# --------------------------------------------------------------------------------- sorting
+
+
+def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> Value:
+    """Sort as Lua does, comparison by comparison: what an order that is none gives depends on that."""
+    table = arguments.table(1, value)
+    size = border(table)
+    if order is not ABSENT and order is not None:
+        arguments.function(2, order)
+    if isinstance(table, FrozenTable):
+        raise LuaError(b"Attempt to modify a readonly table")
+    numbers = COUNTED[:size] if size <= len(COUNTED) else tuple(map(float, range(1, size + 1)))
+    items = [get(table, number) for number in numbers]
+    run.spend(size)
+    order = None if order is ABSENT else order
+    if order is None and _have_one_order(items):
+        run.spend(size * size.bit_length())
+        items.sort()
+    elif size > 1:
+        _Sorter(run, items, order).sort(0, size - 1)
+    dict.update(table, zip(numbers, items, strict=True))
+    return ()
+
+
+def _have_one_order(items: list[Value]) -> bool:
+    kinds = set(map(type, items))
+    return kinds == {bytes} or (kinds == {float} and all(item == item for item in items))
+
+
+class _Sorter:
+    """Lua's quicksort."""
+
+    def __init__(self, run: Run, items: list[Value], order: Function | None) -> None:
+        self.run = run
+        self.items = items
+        self.order = order
+
+    def before(self, left: Value, right: Value) -> bool:
+        """Tell whether one value comes before another one."""
+        self.run.spend(4)
+        if self.order is None:
+            return less(self.run, left, right)
+        return is_true(first(call(self.run, self.order, left, right)))
+
+    def sort(self, low: int, high: int) -> None:
+        """Sort a part, of which the larger half is done by the loop."""
+        items = self.items
+        while low < high:
+            if self.before(items[high], items[low]):
+                items[low], items[high] = items[high], items[low]
+            if high - low == 1:
+                return
+            middle = (low + high + 2) // 2 - 1
+            if self.before(items[middle], items[low]):
+                items[middle], items[low] = items[low], items[middle]
+            elif self.before(items[high], items[middle]):
+                items[middle], items[high] = items[high], items[middle]
+            if high - low == 2:
+                return
+            place = self.split(low, high, middle)
+            if place - low < high - place:
+                self.sort(low, place - 1)
+                low = place + 1
+            else:
+                self.sort(place + 1, high)
+                high = place - 1
+
+    def split(self, low: int, high: int, middle: int) -> int:
+        """Bring smaller values before larger ones; return where the one between them is."""
+        items = self.items
+        pivot = items[middle]
+        items[middle], items[high - 1] = items[high - 1], pivot
+        left, right = low, high - 1
+        while True:
+            left += 1
+            while self.before(self.item(left), pivot):
+                self.check(left <= high)
+                left += 1
+            right -= 1
+            while self.before(pivot, self.item(right)):
+                self.check(right >= low)
+                right -= 1
+            if right < left:
+                break
+            items[left], items[right] = items[right], items[left]
+        items[high - 1], items[left] = items[left], items[high - 1]
+        return left
+
+    def item(self, place: int) -> Value:
+        """Return a value, or nil outside of the table."""
+        return self.items[place] if 0 <= place < len(self.items) else None
+
+    def check(self, is_inside: bool) -> None:
+        """Refuse an order that contradicts itself: only that leads out of the part."""
+        if not is_inside:
+            raise error(b"invalid order function for sorting")
+
+
+FUNCTIONS: Final = {
+    b"concat": concat,
+    b"foreach": foreach,
+    b"foreachi": foreachi,
+    b"getn": getn,
+    b"insert": insert,
+    b"maxn": maxn,
+    b"remove": remove,
+    b"setn": setn,
+    b"sort": sort,
+}
+SINGLE: Final = (concat, getn, maxn)

@@ -1,0 +1,1 @@
+"""Authentication: passwords, logins and protected mode."""

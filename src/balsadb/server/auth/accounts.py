@@ -1,0 +1,69 @@
+"""Log-ins to a node: `default` has the node's own password, the others are replicated users.
+
+`default` may do everything, and stays the operator's way in whatever happens to the users. Without a password
+file every client is `default` until it logs in as another user.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeAlias
+
+from balsadb.kv.apply.acl import Users
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.raft.types import NodeId
+from balsadb.replica.replica import Replica
+from balsadb.server.auth.passwords import ANY, DEFAULT, hash_password
+from balsadb.server.peers.admission import Admission
+
+Identity: TypeAlias = tuple[bytes, int]
+"""A user's name, and the log index at which that user was made; 0 for `default`."""
+
+
+class Accounts:
+    """The users and their rights. All of it is quick, and is asked in the event loop."""
+
+    def __init__(self, password: bytes | None = None) -> None:
+        """`password` is that of `default`; None: it needs none. Takes as long as a look at a password."""
+        # The password itself is not kept.
+        self._hashes = () if password is None else (hash_password(password),)
+        self.open = password is None
+        """True when a new connection is `default` without a password."""
+        self.users = Users()
+        """Those of the state machine, as soon as there is one."""
+        self._replica: Replica | None = None
+        self._admission: Admission | None = None
+
+    def serve(self, replica: Replica, admission: Admission) -> None:
+        """Go by the users of a replica from now on."""
+        self._replica, self.users, self._admission = replica, replica.machine.users, admission
+
+    @property
+    def older_member(self) -> NodeId | None:
+        """Return a member whose version knows no users, or None: they can't be changed while there is one."""
+        return None if self._admission is None else self._admission.older_member()
+
+    def hashes(self, user: bytes) -> Sequence[bytes]:
+        """Return the passwords that let a user in, as they are kept; `ANY` when all do."""
+        if user == DEFAULT:
+            return self._hashes
+        account = self.users.get(user)
+        if account is None or not account.user.on:
+            return ()
+        return ANY if account.user.nopass else account.user.passwords
+
+    def identify(self, user: bytes) -> Identity:
+        """Return the present user of a name, for a client that has just logged in. A later user of the name
+        is another one."""
+        account = self.users.get(user)
+        return user, 0 if account is None else account.user.born
+
+    def refuse(self, who: Identity, argv: Sequence[bytes]) -> Refusal | None:
+        """Return why a user may not run a command now, or None. A deleted user may do nothing."""
+        account = self.users.find(*who)
+        return None if account is None else account.refuse(argv)
+
+    @property
+    def salt(self) -> bytes:
+        """What the salts of the users' passwords are made of; empty: it can't be known yet."""
+        return self.users.salt or (b"" if self._replica is None else self._replica.configuration.cluster_id)

@@ -1,0 +1,66 @@
+"""Protected mode: a node that other machines can reach without authentication does not start.
+
+A client of an open client port can read and change everything, and one of an open peer port can rewrite the
+database. On loopback that is only this machine. Beyond it a node demands to be told how it knows its peers
+and its clients, or that its network is closed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from balsadb.errors import UsageError
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import is_loopback, parse_address
+
+if TYPE_CHECKING:
+    from balsadb.server.config import ServeConfig
+
+
+def knows_peers(config: ServeConfig) -> bool:
+    """Tell whether other servers must authenticate."""
+    return config.peer_tls_cert is not None or config.peer_secret_file is not None
+
+
+def knows_clients(config: ServeConfig) -> bool:
+    """Tell whether clients must prove something: by a certificate, or by a password."""
+    return config.client_certificates == "yes" or _has_passwords(config)
+
+
+def _has_passwords(config: ServeConfig) -> bool:
+    return config.password_file is not None
+
+
+def check(config: ServeConfig) -> None:
+    """Refuse to open a port without authentication. Raises UsageError; warns where `--insecure` allows it."""
+    problems: dict[str, str] = {}
+    if is_exposed(config.peer_listen) and not knows_peers(config):
+        problems["a peer"] = (
+            f"--peer-listen {config.peer_listen} is open to other machines, and any of them can rewrite the "
+            "database; give --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or "
+            "--peer-secret-file"
+        )
+    if is_exposed(config.listen):
+        if config.tls_cert is None and not _has_passwords(config):
+            problems["a client"] = (
+                f"--listen {config.listen} is open to other machines, and any of them can read and "
+                "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file"
+            )
+        elif not knows_clients(config):
+            event_log.caution(
+                f"connections to {config.listen} are encrypted, but any client can read and change "
+                "everything; with --tls-ca clients have to show a certificate"
+            )
+    if not problems:
+        return
+    if not config.insecure:
+        raise UsageError(
+            "; ".join(problems.values()) + ". If only members and clients can reach this network: --insecure"
+        )
+    roles = " and as ".join(problems)
+    event_log.caution(f"--insecure: any program that reaches this node is accepted as {roles}")
+
+
+def is_exposed(address: str) -> bool:
+    """Tell whether other machines can reach what listens at an address."""
+    return not is_loopback([parse_address(address)])

@@ -1,0 +1,102 @@
+"""ACL SETUSER and DELUSER on their way into the log: no password gets there, only its hash.
+
+The node that a client is connected to hashes, in a thread, so that nothing but the hash reaches the log, the
+other nodes and the disk. Nor does a word that means nothing: it may be a password without its `>`. The salt
+follows from the user's name (`passwords.salt_of`): `<password` and `!hash` name the same bytes as the
+`>password` or `#hash` before them did, on whatever node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from balsadb.kv.apply.acl import DEFAULT, SECRET, Draft, Users, is_hash, is_user_name, is_void
+from balsadb.kv.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
+from balsadb.kv.protocol.glob import read_pattern
+from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Status
+from balsadb.kv.state.user import User
+from balsadb.server.auth.accounts import Accounts
+from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
+
+Loggable: TypeAlias = list[bytes] | Status | Refusal
+"""What goes into the log, or the answer when nothing does."""
+HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
+"""Passwords in one ACL SETUSER: enough to replace all that a user has."""
+
+_SIGNS: Final = {b">": b"#", b"<": b"!", b"#": b"#", b"!": b"!"}
+_PATTERN_SIGNS: Final = (b"~", b"%", b"&")
+_SHOWN: Final = (b"+", b"-", b"(", *_PATTERN_SIGNS)
+"""How words begin that are no passwords, so that errors may repeat them."""
+_BLANKS: Final = (b" ", b"\t", b"\n", b"\v", b"\f", b"\r", b"\0")
+"""As Redis refuses them."""
+_OPERATOR: Final = frozenset({b"on", b"~*", b"&*", b"+@all"})
+"""What holds of `default` in any case, and stands in its line of ACL LIST."""
+_NEW_USER: Final = User(b"anybody", 0)
+_HEX: Final = frozenset(b"0123456789abcdef")
+_DIGEST_BYTES: Final = 64
+_NO_DIGEST: Final = bad_modifier(
+    SECRET,
+    b"The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters",
+)
+_TOO_MANY: Final = bad_modifier(SECRET, b"At most %d passwords can be given at a time" % HASHED_MAX)
+
+
+def has_secrets(argv: Sequence[bytes]) -> bool:
+    """Tell whether a change has passwords in it, so that it takes time to make it ready for the log."""
+    return argv[1].upper() == b"SETUSER" and any(word[:1] in _SIGNS for word in argv[3:])
+
+
+def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
+    """Return what goes into the log for an ACL SETUSER or DELUSER. May be slow."""
+    salt, users = accounts.salt, accounts.users
+    if argv[1].upper() == b"DELUSER":
+        return [b"ACL.DELUSER", *(name if _is_name(name, users) else b"" for name in argv[2:])]
+    name, modifiers = argv[2], argv[3:]
+    if name == DEFAULT:
+        holds = {*_OPERATOR, b"nopass"} if accounts.open else _OPERATOR
+        return OK if holds.issuperset(modifiers) else DEFAULT_USER
+    if not _is_name(name, users):
+        return PASSWORD_AS_NAME if name[:1] in _SIGNS else BAD_USER_NAME
+    if sum(word[:1] in _SIGNS for word in modifiers) > HASHED_MAX:
+        return _TOO_MANY
+    own = salt_of(name, salt)
+    words: list[bytes] = []
+    for modifier in modifiers:
+        sign = _SIGNS.get(modifier[:1])
+        if sign is None:
+            word = _plain(modifier)
+            if isinstance(word, Refusal):
+                return word
+            words += word
+        elif modifier[:1] in b"><":
+            words.append(sign + hash_password(modifier[1:], own))
+        elif is_hash(modifier[1:]):
+            words.append(modifier)
+        elif len(modifier) == 1 + _DIGEST_BYTES and _HEX.issuperset(modifier[1:]):
+            words.append(sign + hash_digest(modifier[1:], own))
+        else:
+            return _NO_DIGEST
+    return [b"ACL.SETUSER", salt, name, *words]
+
+
+def _is_name(name: bytes, users: Users) -> bool:
+    """Tell whether a word may be the name of a user, and not a password in the wrong place."""
+    return is_user_name(name) and (name[:1] not in _SIGNS or users.get(name) is not None)
+
+
+def _plain(modifier: bytes) -> list[bytes] | Refusal:
+    """Return what goes into the log for a word that is about no password, or why nothing does."""
+    if is_void(modifier):
+        return []
+    if modifier[:1] in _PATTERN_SIGNS:
+        if any(blank in modifier for blank in _BLANKS):
+            return bad_modifier(modifier, b"A blank in a pattern is written as \\x20")
+        modifier = read_pattern(modifier)
+    problem = Draft(_NEW_USER).modify(modifier)
+    if problem is None:
+        return [modifier]
+    if modifier[:1] in _SHOWN:
+        return bad_modifier(modifier, problem)
+    return bad_modifier(SECRET, problem + b". A password begins with >")

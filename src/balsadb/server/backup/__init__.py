@@ -1,0 +1,1 @@
+"""Takes backups of a running node, on request and on a schedule."""

@@ -1,0 +1,222 @@
+"""Backups that a cluster makes by itself, by `--backup-dir`: one node at a time, a follower if there is one.
+
+No node decides for the others, and nothing about it is in the log. A node whose own newest backup is too old
+asks the other members for theirs (RAFT STATUS). When all are too old, it is the turn of the first follower
+that has a directory and no problem with it, and of the leader when there is none. If that one does not begin,
+the others do after a while: two backups do no harm, and none does.
+
+The file is written by a process of its own (`storage.backup.saved`) from a copy of the state by hard links.
+Whatever goes wrong with it is told by the log, /status and /metrics, and the node goes on. One that hangs is
+ended, and after any failure the node stands back for a while, so that it is the turn of the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import BalsaError
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.raft.types import Millis, NodeId
+from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, Unavailable, run_process
+from balsadb.server.clients.commands.view import NodeStatus
+from balsadb.server.peers import joining
+from balsadb.server.runtime.clock import Clock
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.backup.saved import Outcome
+
+LOOK_SECONDS: Final = 10.0
+"""How often it is looked whether a backup is due, or more often when there are to be many."""
+PATIENCE_LOOKS: Final = 6
+"""So often a node sees that it is another one's turn before it makes the backup itself."""
+PROBLEM_MS: Final = 600_000
+"""When the directory is looked at again after a problem, or sooner when backups are more frequent."""
+FIRST_PROBLEM_MS: Final = 60_000
+"""The same after the first problem, which may have passed."""
+LIMIT_MS_MIN: Final = 10_000
+"""However frequent backups are, neither their age nor a stall has a shorter limit."""
+
+
+class Report(msgspec.Struct, frozen=True):
+    """What a member says of its backups."""
+
+    node: NodeId
+    leads: bool
+    age_ms: Millis
+    """Of the newest one in its directory; -1: there is none."""
+    sound: bool
+    """False when it can't make one."""
+    busy: bool
+    """True while it makes one."""
+
+
+def read_report(answer: object) -> Report | None:
+    """Read what a member has answered to RAFT STATUS; None: it makes no backups, or there is no answer."""
+    if isinstance(answer, BaseException | Refusal):
+        return None
+    facts = joining.fields(answer)
+    if not facts.get(b"backups"):
+        return None
+    return Report(
+        node=int(facts[b"id"]),
+        leads=facts[b"role"] == b"leader",
+        age_ms=int(facts[b"backup_age_ms"]),
+        sound=not facts[b"backup_problem"] and bool(facts[b"ready"]),
+        busy=facts[b"backups"] == b"working",
+    )
+
+
+class BackupSchedule:
+    """Makes the backups of one node when it is its turn."""
+
+    def __init__(
+        self,
+        backups: Backups,
+        clock: Clock,
+        status: Callable[[], NodeStatus],
+        ask_others: Callable[[], Awaitable[Sequence[Report]]],
+        directory: str,
+        every_ms: Millis,
+        keep: int,
+    ) -> None:
+        """`ask_others` returns what those members say that have a directory for backups, too."""
+        self._backups, self._clock, self._status, self._ask_others = backups, clock, status, ask_others
+        self._directory, self._every_ms, self._keep = directory, every_ms, keep
+        self._run = run_process
+        self._made_at_ms: Millis | None = None
+        """When the newest backup was made, by the monotonic clock; None: there is none."""
+        self._others_made_at_ms: Millis | None = None
+        """The same of the other members' backups."""
+        self._known_ms: Millis = 0
+        """The newest backup by the wall clock, as its name has it; older ones need no look."""
+        self._check_at_ms: Millis | None = 0
+        """When the directory is to be looked at, at the start and after a problem; None: it is of use."""
+        self._stand_back_ms = FIRST_PROBLEM_MS
+        self._busy_since_ms: Millis | None = None
+        """Since when another member is seen to make a backup."""
+        self._stall_seconds = min(max(every_ms, LIMIT_MS_MIN) / 1000, STALL_SECONDS_MAX)
+        self.age_limit_ms = max(2 * every_ms, LIMIT_MS_MIN)
+        """When the cluster's newest backup is older, one is missing."""
+        self._passed_on = 0
+        """How often it was seen to be another one's turn."""
+        self.problem = ""
+        """Why the last attempt has failed; empty when it has not."""
+        self.retention = ""
+        """Why old backups still take room; empty when they don't."""
+        self.busy = False
+        self.made = self.failed = 0
+        self.newest_bytes = 0
+
+    @property
+    def age_ms(self) -> Millis:
+        """How old the newest good backup in the directory is; -1: there is none."""
+        return self._age_ms(self._made_at_ms)
+
+    @property
+    def cluster_age_ms(self) -> Millis:
+        """How old the newest good backup of any member is; -1: none is known."""
+        return self._age_ms(self._made_at_ms, self._others_made_at_ms)
+
+    def _age_ms(self, *made_at_ms: Millis | None) -> Millis:
+        now_ms = self._clock.monotonic_ms()
+        return min((now_ms - at_ms for at_ms in made_at_ms if at_ms is not None), default=-1)
+
+    async def run(self) -> None:
+        """Make backups for ever."""
+        while True:
+            try:
+                await self.look()
+            except (Unavailable, BalsaError, OSError) as error:
+                self._note(str(error))
+            except Exception as error:
+                event_log.unexpected("a backup failed and is tried again", error)
+                self._note(f"unexpected {type(error).__name__}")
+            await asyncio.sleep(self.pause_seconds())
+
+    def pause_seconds(self) -> float:
+        """Return the time until the next look: not past the moment at which this node's backup is too old."""
+        pause = min(LOOK_SECONDS, self._every_ms / 10_000)
+        if 0 <= (age_ms := self.age_ms) < self._every_ms:
+            return min(pause, (self._every_ms - age_ms) / 1000)
+        return pause
+
+    def _note(self, problem: str) -> None:
+        if problem != self.problem:
+            event_log.say("backup-failed", "warning", message=problem)
+        self.problem, self.failed = problem, self.failed + 1
+        self._check_at_ms = self._clock.monotonic_ms() + min(self._stand_back_ms, self._every_ms)
+        self._stand_back_ms = PROBLEM_MS
+
+    async def look(self) -> None:
+        """Make a backup if one is due and it is this node's turn."""
+        status = self._status()
+        if not status.ready or not status.cluster_id:
+            return
+        cluster = status.cluster_id[:8]
+        if self._check_at_ms is not None and self._check_at_ms <= self._clock.monotonic_ms():
+            await self._check(cluster, status.id)
+        if not self._is_due():
+            return
+        others = await self._ask_others()  # also after a problem, to know the age of their backups
+        if ages_ms := [other.age_ms for other in others if other.age_ms >= 0]:
+            at_ms = self._clock.monotonic_ms() - min(ages_ms)
+            self._others_made_at_ms = max(at_ms, self._others_made_at_ms or at_ms)
+        if self._waits_for(others) or self.problem or not self._is_due():
+            return
+        turns = sorted([(other.leads, other.node) for other in others if other.sound])
+        first = not turns or (status.leader == status.id, status.id) < turns[0]
+        if not first and self._passed_on < PATIENCE_LOOKS:
+            self._passed_on += 1
+            return
+        self._passed_on = 0
+        await self._make(cluster, status.id)
+
+    def _is_due(self) -> bool:
+        return not 0 <= self.cluster_age_ms < self._every_ms
+
+    def _waits_for(self, others: Sequence[Report]) -> bool:
+        """Tell whether another member makes a backup; one of an earlier release may hang at it for ever."""
+        now_ms = self._clock.monotonic_ms()
+        if not any(other.busy for other in others) or not self._is_due():
+            self._busy_since_ms = None
+            return False
+        if self._busy_since_ms is None:
+            self._busy_since_ms = now_ms
+        return now_ms - self._busy_since_ms < max(self._every_ms, STALL_SECONDS_MAX * 1000)
+
+    async def _check(self, cluster: str, node: NodeId) -> None:
+        """Look whether the directory is of use, and for the newest good backup in it."""
+        numbers = self.newest_bytes, node, self._known_ms
+        found = await self._process("check", self._directory, cluster, *map(str, numbers))
+        # A file of the future: a clock was set back, and how old it is can't be known.
+        if found.newest_ms and (age_ms := self._clock.wall_ms() - found.newest_ms) >= 0:
+            self._made_at_ms, self._known_ms = self._clock.monotonic_ms() - age_ms, found.newest_ms
+        self._check_at_ms, self.problem = None, ""
+
+    async def _make(self, cluster: str, node: NodeId) -> None:
+        self.busy = True
+        began_ms = self._clock.monotonic_ms()
+        try:
+            async with self._backups.copy() as copy:
+                where = self._directory, cluster, str(self._keep), str(node)
+                saved = await self._process("save", copy.path, *where)
+        finally:
+            self.busy = False
+        self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
+        self.made, self._stand_back_ms = self.made + 1, FIRST_PROBLEM_MS
+        took_ms = self._clock.monotonic_ms() - began_ms
+        event_log.say("backup", file=saved.path, index=saved.index, bytes=saved.length, took_ms=took_ms)
+        if saved.retention and saved.retention != self.retention:
+            event_log.caution(saved.retention)
+        self.retention = saved.retention
+
+    async def _process(self, *words: str) -> Outcome:
+        try:
+            return await self._run(*words, stall_seconds=self._stall_seconds)
+        except Hung:
+            # The place may only be slow, and then a short limit must not prevent every backup.
+            self._stall_seconds = min(2 * self._stall_seconds, STALL_SECONDS_MAX)
+            raise

@@ -1,0 +1,185 @@
+"""A copy of the whole state, to be kept: the server's half of `balsadb backup`, and of backups by itself, and
+the file that the dashboard gives.
+
+Everything that was acknowledged before the question is in the answer. So this is a linearizable read: a read
+index is asked for and waited for, then a checkpoint of what is applied becomes durable, and a copy of the
+state is made by hard links. Its files are sent as they are, in the frames of a transfer between nodes; the
+other side checks them and makes a backup of them. So a node that serves clients neither sorts nor encodes
+anything, and after each piece it rests for as long as the piece took.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import LocalFault
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.raft.types import Index
+from balsadb.server.clients.services.read_barrier import Inquiry
+from balsadb.server.peers.snapshots import REST_SECONDS_MAX
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.storage.backup.saved import Outcome
+from balsadb.storage.state.transfer import Outgoing
+from balsadb.wire.frame import encode_transfer
+
+CHECKPOINT_SECONDS_MAX: Final = 60.0
+"""How long a durable checkpoint may take before a backup is refused."""
+FILE_PIECE_BYTES: Final = 256 * 1024
+STALL_SECONDS_MAX: Final = 300.0
+"""A process that makes no progress for so long hangs. The retries at a bucket end sooner."""
+END_SECONDS: Final = 1.0
+"""How long a process may take to clean up, and then to die: one that hangs must not hold up a stop."""
+
+
+class Unavailable(Exception):
+    """No backup now; the message is a sentence that says why."""
+
+
+class Hung(Unavailable):
+    """A process was ended because it made no progress."""
+
+
+class Backups:
+    """Gives the state, to one at a time."""
+
+    def __init__(self, driver: Driver, checkpoints: CheckpointWriter, directory: str) -> None:
+        """`directory` is where the copy is made."""
+        self._driver = driver
+        self._checkpoints = checkpoints
+        self._directory = directory
+        self._busy = False
+
+    async def stream(self) -> AsyncGenerator[bytes, None]:
+        """Yield the frames of an `Offer` and of the pieces of all its files.
+
+        Raises Unavailable; before the first frame when there can't be a backup now.
+        """
+        async with self.copy() as copy:
+            yield encode_transfer(copy.offer)
+            loop = asyncio.get_running_loop()
+            for number, file in enumerate(copy.offer.files):
+                offset = 0
+                while True:
+                    began = loop.time()
+                    chunk = await asyncio.to_thread(copy.chunk, number, offset)
+                    yield encode_transfer(chunk)
+                    offset += len(chunk.data)
+                    await asyncio.sleep(min(loop.time() - began, REST_SECONDS_MAX))
+                    if offset >= file.length or not chunk.data:
+                        break
+
+    async def file(self) -> AsyncGenerator[bytes, None]:
+        """Yield the file that `balsadb restore` takes. Raises Unavailable, as `stream`."""
+        replica = self._driver.replica
+        cluster = replica.configuration.cluster_id.hex()[:8]
+        async with self.copy() as copy:
+            directory = await asyncio.to_thread(tempfile.mkdtemp, dir=os.path.dirname(self._directory))
+            try:
+                where = directory, cluster, "1", str(replica.node.id)
+                saved = await run_process("save", copy.path, *where)
+                with await asyncio.to_thread(open, saved.path, "rb") as file:
+                    while piece := await asyncio.to_thread(file.read, FILE_PIECE_BYTES):
+                        yield piece
+            finally:
+                await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+
+    @asynccontextmanager
+    async def copy(self) -> AsyncGenerator[Outgoing, None]:
+        """Make a copy of the state with everything that was acknowledged until now, and remove it at the end.
+
+        Raises Unavailable.
+        """
+        if self._busy:
+            raise Unavailable("another backup of this node is under way")
+        self._busy = True
+        copy: Outgoing | None = None
+        try:
+            index = await self._barrier()
+            await self._checkpoint(index)
+            copy = await asyncio.to_thread(Outgoing.make, self._checkpoints.store, self._directory)
+            yield copy
+        except (LocalFault, OSError) as error:
+            raise Unavailable(str(error)) from error
+        finally:
+            try:
+                if copy is not None:
+                    await asyncio.to_thread(copy.remove)
+            finally:
+                self._busy = False
+
+    async def _barrier(self) -> Index:
+        """Wait until everything acknowledged anywhere is applied here; returns the applied index."""
+        replica = self._driver.replica
+        answer: asyncio.Future[Refusal | None] = asyncio.get_running_loop().create_future()
+        inquiry = Inquiry(lambda refusal: None if answer.done() else answer.set_result(refusal))
+        replica.submit(inquiry.request)
+        self._driver.wake()
+        if (refusal := await answer) is not None:
+            raise Unavailable(refusal.text.decode(errors="replace"))
+        return replica.machine.applied_index
+
+    async def _checkpoint(self, index: Index) -> None:
+        """Wait until the state on disk includes `index`."""
+        replica = self._driver.replica
+        if replica.snapshot_index < index:
+            replica.take_snapshot()
+            self._driver.wake()
+        deadline = asyncio.get_running_loop().time() + CHECKPOINT_SECONDS_MAX
+        # Nothing signals the end of a checkpoint.
+        while replica.snapshot_index < index:
+            if asyncio.get_running_loop().time() > deadline:
+                raise Unavailable("the state could not be written in time")
+            await asyncio.sleep(TICK_SECONDS)
+
+
+async def run_process(*words: str, stall_seconds: float = STALL_SECONDS_MAX) -> Outcome:
+    """Have a process work on files of backups (`storage.backup.saved`); return what it says.
+
+    It may take any time, as long as it makes progress. Raises Unavailable.
+    """
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", "balsadb.storage.backup.saved", *words),
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+    )
+    assert process.stdout is not None
+    said = b""
+    try:
+        while piece := await asyncio.wait_for(process.stdout.read(FILE_PIECE_BYTES), stall_seconds):
+            said = (said + piece).lstrip()
+        await asyncio.wait_for(process.wait(), stall_seconds)
+    except TimeoutError:
+        raise Hung("a backup made no progress and was ended; its disk, mount or bucket hangs") from None
+    finally:
+        await _end(process)
+    try:
+        outcome = msgspec.json.decode(said, type=Outcome)
+    except msgspec.MsgspecError:
+        raise Unavailable(f"the process that writes backups ended with status {process.returncode}") from None
+    if outcome.problem:
+        raise Unavailable(outcome.problem)
+    return outcome
+
+
+async def _end(process: asyncio.subprocess.Process) -> None:
+    """End a process that nothing waits for any more."""
+    if process.returncode is not None:
+        return
+    try:
+        with suppress(ProcessLookupError, TimeoutError):
+            process.terminate()
+            await asyncio.wait_for(process.communicate(), END_SECONDS)
+    finally:
+        with suppress(ProcessLookupError, TimeoutError):
+            process.kill()
+            await asyncio.wait_for(process.communicate(), END_SECONDS)

@@ -1,0 +1,30 @@
+"""What a client logs in with."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.protocol.reply import Refusal
+
+NO_PASSWORD: Final = Refusal(
+    b"ERR AUTH <password> called without any password configured for the default user. "
+    b"Are you sure your configuration is correct?"
+)
+
+
+class Login:
+    """A user's name and password, to be checked, and the AUTH or HELLO that they came with."""
+
+    __slots__ = ("argv", "password", "user")
+
+    def __init__(self, argv: list[bytes], user: bytes, password: bytes) -> None:
+        self.argv = argv
+        self.user = user
+        self.password = password
+
+    def refuse_open(self) -> Refusal | None:
+        """Say what is wrong with an AUTH for `default` when that needs no password; None: nothing.
+
+        Any password is right then. But a client that gives one and no name expects that one is needed.
+        """
+        return NO_PASSWORD if len(self.argv) == 2 else None

@@ -1,0 +1,159 @@
+"""Settings of Redis that have no effect here, but that programs set and read back.
+
+Most of them say how Redis lays out its memory or how hard it works in the background. Each node checks and
+keeps them for CONFIG GET as long as it runs, and nothing else reads them. What would promise something that
+is not so, such as a limit of memory or no log on disk, is not among them: see `commands.config`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+_INT_MAX: Final = 2**31 - 1
+_LONG_MAX: Final = 2**63 - 1
+_NUMBER_DIGITS_MAX: Final = 20
+_INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,%d}" % (_NUMBER_DIGITS_MAX - 1))
+_MEMORY: Final = re.compile(rb"([0-9]{1,%d})(b|k|kb|m|mb|g|gb)?" % _NUMBER_DIGITS_MAX, re.IGNORECASE)
+_UNITS: Final = {
+    b"": 1,
+    b"b": 1,
+    b"k": 1000,
+    b"kb": 1 << 10,
+    b"m": 1000**2,
+    b"mb": 1 << 20,
+    b"g": 1000**3,
+    b"gb": 1 << 30,
+}
+
+
+class BadSettingError(ValueError):
+    """A value does not suit a setting. Its argument says why, in Redis' words."""
+
+
+@dataclass(frozen=True)
+class Number:
+    """An integer within bounds."""
+
+    default: int
+    least: int = 0
+    most: int = _LONG_MAX
+    memory: bool = False
+    """Whether units such as `kb` are understood."""
+
+    def parse(self, text: bytes) -> bytes:
+        """Return a value as CONFIG GET shows it."""
+        if self.memory:
+            found = _MEMORY.fullmatch(text)
+            if found is None:
+                raise BadSettingError(b"argument must be a memory value")
+            value = int(found[1]) * _UNITS[(found[2] or b"").lower()]
+        elif _INTEGER.fullmatch(text):
+            value = int(text)
+        else:
+            raise BadSettingError(b"argument couldn't be parsed into an integer")
+        if not self.least <= value <= self.most:
+            raise BadSettingError(b"argument must be between %d and %d inclusive" % (self.least, self.most))
+        return b"%d" % value
+
+
+@dataclass(frozen=True)
+class Choice:
+    """One of several words."""
+
+    default: bytes
+    words: tuple[bytes, ...] = (b"yes", b"no")
+
+    def parse(self, text: bytes) -> bytes:
+        """Return a value as CONFIG GET shows it."""
+        if text.lower() in self.words:
+            return text.lower()
+        if self.words == (b"yes", b"no"):
+            raise BadSettingError(b"argument must be 'yes' or 'no'")
+        raise BadSettingError(b"argument(s) must be one of the following: " + b", ".join(self.words))
+
+
+Setting: TypeAlias = Number | Choice
+
+TRACKED_KEYS: Final = Number(1_000_000)
+"""`tracking-table-max-keys`, which has an effect (`server.clients.services.tracking`), as the next ones have."""
+SLOWER_THAN_US: Final = Number(10_000, least=-1)
+"""`slowlog-log-slower-than`."""
+SLOW_COMMANDS: Final = Number(128)
+"""`slowlog-max-len`."""
+
+_POLICIES: Final = (
+    *(b"volatile-lru", b"volatile-lfu", b"volatile-random", b"volatile-ttl"),
+    *(b"allkeys-lru", b"allkeys-lfu", b"allkeys-random", b"noeviction"),
+)
+
+WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
+    # How values are laid out in Redis' memory.
+    b"hash-max-listpack-entries": Number(512),
+    b"hash-max-listpack-value": Number(64, memory=True),
+    b"hll-sparse-max-bytes": Number(3000, memory=True),
+    b"list-compress-depth": Number(0, most=_INT_MAX),
+    b"list-max-listpack-size": Number(-2, least=-_INT_MAX - 1, most=_INT_MAX),
+    b"set-max-intset-entries": Number(512),
+    b"set-max-listpack-entries": Number(128),
+    b"set-max-listpack-value": Number(64),
+    b"stream-node-max-bytes": Number(4096, memory=True),
+    b"stream-node-max-entries": Number(100),
+    b"zset-max-listpack-entries": Number(128),
+    b"zset-max-listpack-value": Number(64, memory=True),
+    # What it does in the background.
+    b"active-expire-effort": Number(1, least=1, most=10),
+    b"activedefrag": Choice(b"no"),
+    b"activerehashing": Choice(b"yes"),
+    b"dynamic-hz": Choice(b"yes"),
+    b"hz": Number(10, most=_INT_MAX),
+    b"lazyfree-lazy-eviction": Choice(b"no"),
+    b"lazyfree-lazy-expire": Choice(b"no"),
+    b"lazyfree-lazy-server-del": Choice(b"no"),
+    b"lazyfree-lazy-user-del": Choice(b"no"),
+    b"lazyfree-lazy-user-flush": Choice(b"no"),
+    # What it does when `maxmemory` is reached, which is never the case here.
+    # But an LFU policy switches `server.clients.services.hotkeys` on.
+    b"lfu-decay-time": Number(1, most=_INT_MAX),
+    b"lfu-log-factor": Number(10, most=_INT_MAX),
+    b"maxmemory-policy": Choice(b"noeviction", _POLICIES),
+    b"maxmemory-samples": Number(5, least=1, most=64),
+    # How it times every command, for LATENCY HISTOGRAM.
+    b"latency-tracking": Choice(b"no"),
+    # When it lets others interrupt a script. Here a script has a limit of its own.
+    b"busy-reply-threshold": Number(5000),
+}
+"""The table of these settings, as Redis 7.4 checks them."""
+
+ALIASES: Final[Mapping[bytes, bytes]] = {
+    b"hash-max-ziplist-entries": b"hash-max-listpack-entries",
+    b"hash-max-ziplist-value": b"hash-max-listpack-value",
+    b"list-max-ziplist-size": b"list-max-listpack-size",
+    b"lua-time-limit": b"busy-reply-threshold",
+    b"zset-max-ziplist-entries": b"zset-max-listpack-entries",
+    b"zset-max-ziplist-value": b"zset-max-listpack-value",
+}
+"""Old names, each with the one in the table."""
+
+
+class Settings:
+    """The values that one node keeps."""
+
+    def __init__(self) -> None:
+        self._values: dict[bytes, bytes] = {
+            name: _default(setting) for name, setting in WITHOUT_EFFECT.items()
+        }
+
+    def shown(self) -> dict[bytes, bytes]:
+        """Return all values by name, and by their old names as well."""
+        return {**self._values, **{old: self._values[name] for old, name in ALIASES.items()}}
+
+    def update(self, values: Mapping[bytes, bytes]) -> None:
+        """Take values that `parse` has returned."""
+        self._values.update(values)
+
+
+def _default(setting: Setting) -> bytes:
+    return setting.default if isinstance(setting, Choice) else b"%d" % setting.default

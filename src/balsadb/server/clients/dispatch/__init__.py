@@ -1,0 +1,1 @@
+"""Turns the commands of a connection into requests for the replica."""

@@ -1,0 +1,121 @@
+"""What stands between a connection's input and its dispatcher, where users have rights.
+
+Commands of `default`, who may do everything, go to the dispatcher itself, so that this costs nothing then.
+Those of other users pass a `Guard`, and before the log-in there is a `Lock`. Nothing is asked per command,
+and the dispatcher with its MULTI and WATCH stays the same when the user changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import islice
+from typing import Final, TypeAlias
+
+from balsadb.kv.apply.acl import Users
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.resp.encode import encode_reply
+from balsadb.server.auth.accounts import Accounts
+from balsadb.server.auth.passwords import DEFAULT, NO_USER
+from balsadb.server.clients.commands.connection import read_login
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.clients.dispatch.dispatcher import Dispatcher
+from balsadb.server.telemetry.counters import CommandCounts
+
+GUARDED_COMMANDS_MAX: Final = 256
+"""Commands that a guard lets into one group: it looks at all, and the dispatcher may take only the first."""
+
+NOT_LOGGED_IN: Final = Refusal(b"NOAUTH Authentication required.")
+_HELLO_WITHOUT: Final = Refusal(
+    b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
+    b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at "
+    b"the same time"
+)
+
+Sorter: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
+"""As `Dispatcher.sort`."""
+
+
+def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts) -> Sorter:
+    """Return what sorts the commands of a connection, by what its user may do now."""
+    if state.user == NO_USER:
+        return Lock(state, counts).sort
+    _, state.born = accounts.identify(state.user)
+    return dispatcher.sort if state.user == DEFAULT else Guard(accounts.users, state, dispatcher).sort
+
+
+class Guard:
+    """Refuses what a user may not do as far as this node knows, and marks the other commands with their user.
+
+    That decides only about commands that the node answers alone. For everything else the state decides: reads
+    when they are answered, writes at their place in the log (rule S7).
+    """
+
+    __slots__ = ("_born", "_dispatcher", "_user", "_users")
+
+    def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher) -> None:
+        """Its user has just logged in; a later user of the name is another one."""
+        self._users = users
+        self._user, self._born = state.user, state.born
+        self._dispatcher = dispatcher
+
+    def sort(self, commands: list[list[bytes]]) -> CommandGroup:
+        """Sort the commands before the first one that is refused, or that one alone."""
+        account = self._users.find(self._user, self._born)
+        assert account is not None
+        if not account.user.on:
+            # As Redis does to the connections of a deleted user.
+            group = self._dispatcher.refuse(commands[0], NOT_LOGGED_IN)
+            group.closing = True
+            return group
+        allowed: list[list[bytes]] = []
+        for argv in islice(commands, GUARDED_COMMANDS_MAX):
+            refusal = account.refuse(argv)
+            if refusal is not None:
+                if not allowed:
+                    return self._dispatcher.refuse(argv, refusal)
+                break  # it begins the next group
+            allowed.append(argv)
+        return self._dispatcher.sort(allowed, self._user, self._born)
+
+
+class Lock:
+    """Takes passwords, and refuses everything else. Takes one command at a time."""
+
+    __slots__ = ("_counts", "_state")
+
+    def __init__(self, state: ClientState, counts: CommandCounts) -> None:
+        self._state = state
+        self._counts = counts
+
+    def sort(self, commands: list[list[bytes]]) -> CommandGroup:
+        """Sort the first command."""
+        argv, state = commands[0], self._state
+        group = CommandGroup(state)
+        group.taken, group.ended = 1, True
+        command = lookup(argv[0])
+        self._counts.add(command, 1)
+        state.last_command = b"" if command is None else argv[0]
+        match b"" if command is None else command.name:
+            case b"AUTH" | b"HELLO":
+                asked = read_login(argv)
+                if isinstance(asked, Login):
+                    group.login = asked
+                else:
+                    self._say(group, _HELLO_WITHOUT if asked is None else asked)
+            case b"QUIT":
+                self._say(group, OK)
+                group.closing = True
+            case b"RESET":
+                state.reset()
+                group.literals.append((0, b"+RESET\r\n"))
+            case _:
+                self._say(group, NOT_LOGGED_IN)
+        return group
+
+    def _say(self, group: CommandGroup, reply: Reply) -> None:
+        if isinstance(reply, Refusal):
+            self._counts.refused(lookup(self._state.last_command), reply)
+        group.literals.append((0, encode_reply(reply, self._state.resp3)))

@@ -1,0 +1,353 @@
+"""What one piece of a connection's input asks for: the step from commands to a request.
+
+A `Dispatcher` belongs to one connection. It sorts the commands of a piece of input into writes, reads, and
+replies that are known at once, without touching a socket.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from os import urandom
+from time import monotonic_ns
+from typing import Final
+
+from balsadb.kv.apply.execution import INSIDE, refuse_once
+from balsadb.kv.commands import memory
+from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup, wrong_arity
+from balsadb.kv.protocol.batch import EXEC
+from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
+from balsadb.kv.protocol.event_classes import FOLLOWED
+from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.raft.types import NO_NODE
+from balsadb.server.auth.passwords import DEFAULT
+from balsadb.server.clients.commands import acl, run
+from balsadb.server.clients.commands.config import events_of
+from balsadb.server.clients.commands.connection import read_login
+from balsadb.server.clients.commands.pubsub import SUBSCRIBING
+from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState, Interest, Replies
+from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.context.replies import unknown_command, word
+from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.clients.dispatch.transaction import Transactions
+from balsadb.server.telemetry.counters import UNKNOWN_COMMAND, CommandCounts
+
+# Found once here: to look into an enumeration takes as long as to count a command.
+_READ: Final = Kind.READ
+_WRITE: Final = Kind.WRITE
+_TRANSACTION: Final = Kind.TRANSACTION
+_ALL: Final = Replies.ALL
+_DEFAULT: Final = DEFAULT
+
+_WAITING: Final = frozenset(
+    name for command in COMMANDS.values() if command.waits for name in (command.name, command.name.lower())
+)
+"""Commands that may wait, also inside of a ONCE."""
+
+_ONLY_LISTENING: Final = (
+    b"ERR Can't execute '%b': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
+    b"in this context"
+)
+
+CHANGES: Final = frozenset({b"ADD", b"REMOVE", b"REPLACE", b"TRANSFER"})
+"""Subcommands of RAFT whose outcome the whole cluster decides."""
+_WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
+"""Commands that may have a password with them."""
+_ONCE: Final = COMMANDS[b"ONCE"]
+_MEMORY: Final = COMMANDS[b"MEMORY"]
+_OBJECT: Final = COMMANDS[b"OBJECT"]
+_ENDING: Final = frozenset({b"QUIT", b"RESET"})
+"""Commands that run at once inside of MULTI, too."""
+_COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
+"""Commands that wait until more nodes have what the connection has written."""
+_ABOUT_KEYS: Final = frozenset({b"TRACKING", b"CACHING"})
+"""Subcommands of CLIENT that decide which keys of the commands behind them are remembered."""
+_OF_NODE: Final = memory.OF_NODE | {b"HELP"}
+"""Subcommands of MEMORY that the node answers alone."""
+_ABOUT_DEFAULT: Final = ([b"ACL.LIST"], [b"ACL.GETUSER", b"default"])
+_RESET: Final = Status(b"RESET")
+
+
+def _as_it_is(reply: Reply) -> Reply:
+    """Tell a client the answer, for which everything behind it has waited."""
+    return reply
+
+
+class Dispatcher:
+    """Sorts the commands of one connection."""
+
+    __slots__ = ("_counts", "_log_out", "_open", "_state", "_view", "transactions")
+
+    def __init__(
+        self,
+        state: ClientState,
+        view: NodeView,
+        counts: CommandCounts,
+        log_out: Callable[[], None] | None = None,
+        is_open: bool = True,
+    ) -> None:
+        """`log_out` is called at a RESET, where there are users; without it there are no passwords.
+
+        `is_open` tells whether `default` needs none.
+        """
+        self._state = state
+        self._open = is_open
+        self._log_out = log_out
+        self._view = view
+        self._counts = counts
+        self.transactions = Transactions(state, view, counts)
+
+    def sort(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
+        """Sort a non-empty list of commands that arrived together; `CommandGroup.taken` says how many of
+        them.
+
+        They are those of a user, by name and birth.
+        """
+        if self._state.subscribed and not self._state.resp3 and any(self._state.subscribed.values()):
+            return self._sort_subscribed(commands[0])
+        group = CommandGroup(self._state)
+        if self._state.replies is not _ALL:
+            commands = self._hush(group, commands)
+        if self._state.tracking is not None:
+            commands = self._track(group, self._state.tracking, commands)
+        transactions = self.transactions
+        running: Command | None = None
+        counted = 0
+        for argv in commands:
+            command = lookup(argv[0])
+            if command is not running:  # commands are counted by runs of the same one
+                if counted < group.taken:
+                    self._counts.add(running, group.taken - counted)
+                running, counted = command, group.taken
+            group.taken += 1
+            self._state.last_command = argv[0]
+            if command is None:
+                self._state.last_command = b""
+                transactions.refuse(group, unknown_command(argv), argv)
+            elif not command.check_arity(len(argv)):
+                transactions.refuse(group, wrong_arity(command.name), argv)
+            elif command.kind is _TRANSACTION or (
+                transactions.current is not None and command.name not in _ENDING
+            ):
+                transactions.take(group, command, argv)
+            elif command is _ONCE and argv[4] not in INSIDE and (refusal := _refuse_once(argv)) is not None:
+                transactions.refuse(group, refusal, argv)
+            elif command.waits or (command is _ONCE and argv[4] in _WAITING):
+                self._wait(group, command, argv)
+            elif command.subcommands and self._needs_node(command, argv):
+                self._local(group, command, argv)
+            elif command.kind is _WRITE or command.kind is _READ:
+                group.take(command, argv)
+            elif command.name == b"RAFT" and word(argv[1]) in CHANGES:
+                self._change(group, argv)
+            elif command.name in _COPIES:
+                self._change(group, argv, waits=True)
+            elif self._log_out is not None and command.name in _WITH_PASSWORDS:
+                self._take_passwords(group, command, argv)
+            else:
+                self._local(group, command, argv)
+            if group.ended:
+                break
+        # What `add` does, without a call: this happens for every piece of input.
+        self._counts.received[UNKNOWN_COMMAND if running is None else running.name] += group.taken - counted
+        if group.block is not None and group.answers > 1:
+            group.log_block()
+        if born or group.database:
+            group.sign(user, born)
+        return group
+
+    def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
+        """Tell whether a command of the state has a subcommand whose answer this node knows."""
+        if command is _OBJECT:
+            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.uses.counting
+        return command is _MEMORY and word(argv[1]) in _OF_NODE
+
+    def _sort_subscribed(self, argv: list[bytes]) -> CommandGroup:
+        """Sort a command of a client of RESP2 that listens: few are allowed, since their replies look
+        alike."""
+        group = CommandGroup(self._state)
+        group.taken, group.ended = 1, True
+        command = lookup(argv[0])
+        self._state.last_command = argv[0]
+        self._counts.add(command, 1)
+        if command is None or not command.check_arity(len(argv)):
+            refusal = unknown_command(argv) if command is None else wrong_arity(command.name)
+            self.transactions.refuse(group, refusal, argv)
+        elif command.name == b"PING":
+            group.say(self._state, self._counts, [b"pong", argv[1] if len(argv) > 1 else b""])
+        elif command.name in SUBSCRIBING or command.name in (b"QUIT", b"RESET"):
+            self._local(group, command, argv)
+        else:
+            refusal = Refusal(_ONLY_LISTENING % argv[0][:SHOWN_BYTES_MAX].lower())
+            self.transactions.refuse(group, refusal, argv)
+        return group
+
+    def _wait(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Take a command that may wait; what stands around it is another group."""
+        if not group.stands_alone():
+            return
+        group.take(command, argv)
+        group.waits, group.then = True, _as_it_is
+
+    def refuse(self, argv: list[bytes], refusal: Refusal) -> CommandGroup:
+        """Return the group of one command that its user may not run."""
+        group = CommandGroup(self._state)
+        if self._state.replies is not _ALL:
+            self._hush(group, [argv])
+        group.taken, group.ended = 1, True
+        self._state.last_command = argv[0]
+        self._counts.add(lookup(argv[0]), 1)
+        self.transactions.refuse(group, refusal, argv)
+        return group
+
+    def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
+        """Take a command that waits for the whole cluster; `waits`: until its client is unblocked."""
+        if group.stands_alone():
+            group.waits, group.then = waits, _as_it_is if waits else None
+            group.change = argv
+            group.answers = 1
+            group.size = sum(map(len, argv))
+
+    def _take_passwords(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Take an AUTH, HELLO or ACL; while one works on passwords, all behind it wait."""
+        if command.name == b"ACL":
+            login, users = None, argv if word(argv[1]) in acl.CHANGES and not acl.refuse_arity(argv) else None
+        else:
+            login, users = read_login(argv), None
+        if not isinstance(login, Login) and users is None:
+            self._local(group, command, argv)
+        elif group.stands_alone():
+            group.login, group.users = login if isinstance(login, Login) else None, users
+
+    def _local(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Answer a command that concerns this node alone."""
+        state = self._state
+        if command.subcommands:
+            state.subcommand = b"%b|%b" % (command.name, word(argv[1]) if len(argv) > 1 else b"")
+        self._answer(group, command, argv)
+        if group.answers == 0:
+            group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
+        elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
+            group.ended = True  # what came before READONLY, HELLO, SELECT or RESET is answered as of then
+        about_keys = command.name == b"CLIENT" and word(argv[1]) in _ABOUT_KEYS
+        if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
+            group.ended = True
+        group.count_time()
+
+    def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        if command.name == b"RAFT" and len(argv) <= 3 and argv[1].upper() == b"DIGEST":
+            # The digest is the one admin command that goes through the log (rule S8).
+            if len(argv) == 2:
+                group.writes.append([b"RAFT.DIGEST"])
+            else:
+                group.reads.append((len(group.writes), [b"RAFT.DIGESTAT", argv[2]]))
+            group.answers += 1
+        elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
+            asked = [b"ACL." + word(argv[1]), *argv[2:]]
+            if self._open and asked in _ABOUT_DEFAULT:
+                asked.append(b"nopass")  # the password of `default` is the node's matter
+            group.reads.append((len(group.writes), asked))
+            group.answers += 1
+        elif command.name == b"CONFIG" and (events := events_of(argv)) is not None:
+            reply = run(self._state, self._view, argv)
+            if reply is not OK:
+                group.say(self._state, self._counts, reply)
+                return
+            kept = b"d" if self._view.events & FOLLOWED else b""  # for clients that follow changes
+            group.writes.append([b"CONFIG.EVENTS", events + kept])
+            group.answers += 1
+            group.then, group.ended = _as_it_is, True  # a CONFIG GET behind it must know
+        elif command is _OBJECT:
+            group.take(command, argv)  # the state knows whether the key is there
+            group.then = partial(self._view.registry.uses.answer, self._state.database, argv[2])
+            group.ended = True
+        elif command.name == b"RANDOMKEY":
+            # Chance comes from here: a state machine has none (rule S4).
+            group.reads.append((len(group.writes), [b"RAFT.RANDOMKEY", urandom(8)]))
+            group.answers += 1
+        elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
+            # A leader that has just died must not be named: this read waits until a majority has heard it.
+            group.reads.append((len(group.writes), [b"DBSIZE"]))
+            group.answers += 1
+            group.then, group.ended = partial(self._see, argv), True
+        elif command.name == b"QUIT":
+            group.say(self._state, self._counts, OK)
+            group.closing = group.ended = True
+        elif command.name == b"CLIENT" and word(argv[1]) == b"PAUSE" and not group.stands_alone():
+            return  # what came before must not wait
+        elif command.name == b"CLIENT" and word(argv[1]) == b"REPLY" and len(argv) == 3:
+            if group.stands_alone():
+                self._choose_replies(group, argv)
+        elif command.name == b"RESET":
+            if group.silent and not group.stands_alone():
+                return
+            group.silent = group.silent and self._state.replies is not Replies.NONE
+            self.transactions.end()
+            self._state.reset()
+            self._view.registry.forget(self._state)
+            group.say(self._state, self._counts, _RESET)
+            if self._log_out is not None:
+                group.ended = True  # what follows comes from another user, or from none
+                self._log_out()
+        else:
+            database, began = self._state.database, monotonic_ns()
+            group.say(self._state, self._counts, run(self._state, self._view, argv))
+            if (took := monotonic_ns() - began) >= self._view.registry.slow_log.limit_ns:
+                self._view.registry.slow_log.add(self._state, argv, took)
+            if self._state.database != database:
+                self.transactions.change_database()
+
+    def _see(self, argv: list[bytes], reply: Reply) -> Reply:
+        """Answer a command of this node alone behind the answer to something else."""
+        return run(self._state, self._view, argv)
+
+    def _track(
+        self, group: CommandGroup, interest: Interest, commands: list[list[bytes]]
+    ) -> list[list[bytes]]:
+        """Note whether the keys are remembered that a group reads; returns the commands that this is true of.
+
+        What CLIENT CACHING says is about the next command, or about all of the next transaction.
+        """
+        group.tracker = interest if interest.remembers else None
+        if not interest.caching:
+            return commands
+        name = word(commands[0][0])
+        queued = self.transactions.current is not None and name not in (EXEC, b"DISCARD")
+        interest.caching = queued or name in (b"MULTI", b"CLIENT")
+        return commands[:1]
+
+    # ------------------------------------------------------------ CLIENT REPLY
+
+    def _hush(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
+        """Let the client hear nothing of a group; returns the commands that this is true of."""
+        group.silent = True
+        if self._state.replies is Replies.NONE:
+            return commands
+        self._state.replies = _ALL
+        return commands[:1]
+
+    def _choose_replies(self, group: CommandGroup, argv: list[bytes]) -> None:
+        """CLIENT REPLY ON, OFF or SKIP, which is about the next command alone."""
+        state = self._state
+        match word(argv[2]):
+            case b"ON":
+                state.replies, group.silent = _ALL, False
+                group.say(self._state, self._counts, OK)
+            case b"OFF":
+                state.replies = Replies.NONE
+            case b"SKIP":
+                state.replies = Replies.NONE if state.replies is Replies.NONE else Replies.NOT_NEXT
+            case _:
+                group.say(self._state, self._counts, SYNTAX_ERROR)
+
+
+def _refuse_once(argv: list[bytes]) -> Refusal | None:
+    """Return why a ONCE can't run, whatever the state is: it would be refused there, but in the log by then.
+
+    And what is no command may be a password.
+    """
+    if len(argv[4]) == len(EXEC) and argv[4].upper() == EXEC:
+        return EXEC_WITHOUT_MULTI
+    return refuse_once(argv[4:])

@@ -1,0 +1,304 @@
+"""MULTI, EXEC and WATCH: the transactions of one connection."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from balsadb.kv.commands import memory
+from balsadb.kv.commands.subcommands import subcommand_of
+from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, Refused
+from balsadb.kv.protocol.reply import OK, QUEUED, NullArray, Refusal, Reply
+from balsadb.server.clients.commands import run
+from balsadb.server.clients.commands.config import events_of
+from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import word
+from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.telemetry.counters import CommandCounts
+
+# Found once here: to look into an enumeration takes as long as to count a command.
+_READ: Final = Kind.READ
+_WRITE: Final = Kind.WRITE
+_ONCE: Final = COMMANDS[b"ONCE"]
+_MEMORY: Final = COMMANDS[b"MEMORY"]
+
+QUEUED_COMMANDS_MAX: Final = 65_536
+"""Commands in one MULTI; more make it fail."""
+QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Bytes of all commands in one MULTI; more make it fail."""
+QUEUED_COMMAND_BYTES: Final = 100
+"""What a queued command takes besides its arguments, at least."""
+_HARMLESS: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
+"""Commands of the node alone that may stand inside MULTI: it answers them when the rest is done."""
+_NO_VERSION: Final = b"-"
+"""No key ever has it."""
+WATCHED_KEYS_MAX: Final = 4_096
+"""Keys that a connection watches at a time."""
+WATCHED_BYTES_MAX: Final = 1024 * 1024
+"""Bytes of these keys: they travel with the EXEC in its log entry."""
+
+_NESTED: Final = Refusal(b"ERR MULTI calls can not be nested")
+_DISCARD_WITHOUT: Final = Refusal(b"ERR DISCARD without MULTI")
+_ABORTED: Final = Refusal(b"EXECABORT Transaction discarded because of previous errors.")
+_NOT_IN_MULTI: Final = Refusal(b"ERR Command not allowed inside a transaction")
+_WATCH_INSIDE: Final = Refusal(b"ERR WATCH inside MULTI is not allowed")
+_TOO_MANY_WATCHED: Final = Refusal(b"ERR too many keys are watched; EXEC will do nothing")
+_MULTI_FULL: Final = Refusal(b"ERR transaction is too large")
+
+
+class Transaction:
+    """Commands between MULTI and EXEC."""
+
+    __slots__ = ("commands", "failed", "local", "select", "size", "writes")
+
+    def __init__(self) -> None:
+        self.commands: list[list[bytes]] = []
+        """Those that the replica answers."""
+        self.local: list[tuple[int, Callable[[], Reply]]] = []
+        """(commands before it, what answers it) of those that the node answers."""
+        self.size = 0
+        self.writes = False
+        """True when at least one of the commands changes something."""
+        self.failed = False
+        """True after a refused command: EXEC then discards everything, as in Redis."""
+        self.select: list[bytes] | None = None
+        """The last SELECT among them, which holds for the connection behind EXEC."""
+
+    def __len__(self) -> int:
+        """Return how many commands are queued."""
+        return len(self.commands) + len(self.local)
+
+    def complete(self, reply: Reply) -> Reply:
+        """Put the node's own answers among those of the replica, if the transaction was done."""
+        if not isinstance(reply, list):
+            return reply
+        replies: list[Reply] = []
+        done = 0
+        for place, answer in self.local:
+            replies += reply[done:place]
+            replies.append(answer())
+            done = place
+        return replies + reply[done:]
+
+
+class Transactions:
+    """The open MULTI of a connection, if there is one, and the keys that it watches."""
+
+    __slots__ = ("_changed", "_counts", "_state", "_view", "_watched", "current")
+
+    def __init__(self, state: ClientState, view: NodeView, counts: CommandCounts) -> None:
+        self._state = state
+        self._view = view
+        self._counts = counts
+        self.current: Transaction | None = None
+        """The commands since MULTI; None outside of one."""
+        self._watched: dict[bytes, bytes] = {}
+        """The version that each watched key had at its first WATCH (rule S7)."""
+        self._changed = False
+        """True when a key changed between two WATCHes, or one got no answer: EXEC must do nothing then."""
+
+    @property
+    def queued_bytes(self) -> int:
+        """Memory that an open MULTI takes."""
+        transaction = self.current
+        if transaction is None:
+            return 0
+        return transaction.size + QUEUED_COMMAND_BYTES * len(transaction)
+
+    def take(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Take a command that stands inside of MULTI, or begins or ends one."""
+        _AROUND_MULTI.get(command.name, Transactions._queue)(self, group, command, argv)
+
+    def refuse(self, group: CommandGroup, refusal: Refusal, argv: list[bytes]) -> None:
+        """Answer a command with an error. An open MULTI fails by it, and ends if that was its EXEC."""
+        if _is_exec(argv) or (lookup(argv[0]) is _ONCE and _is_exec(argv[4:])):
+            # A client that does not look at errors must not queue what it means to run.
+            self.end()
+            if lookup(argv[0]) is not _ONCE:  # as Redis says it
+                why = refusal.text.removeprefix(b"ERR ")
+                refusal = Refusal(b"EXECABORT Transaction discarded because of: %b" % why)
+        elif self.current is not None:
+            self.current.failed = True
+        group.say(self._state, self._counts, refusal)
+        group.count_time()
+
+    def change_database(self) -> None:
+        """Note that the watched keys are in another database than the commands that follow."""
+        self._changed |= bool(self._watched)
+
+    def _multi(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        if self.current is not None:
+            group.say(self._state, self._counts, _NESTED)
+            return
+        self.current = Transaction()
+        self._state.queued = 0
+        group.say(self._state, self._counts, OK)
+
+    def _queue(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        transaction = self.current
+        assert transaction is not None
+        answer: Callable[[], Reply] | None = None
+        if command.name == b"SELECT" and not self._watched:
+            transaction.writes = True  # the others are in another database behind it
+            transaction.select = argv
+        elif command.name in _HARMLESS or (command.name == b"CONFIG" and events_of(argv) is None):
+            answer = partial(run, self._state, self._view, argv)
+        elif command.name == b"UNWATCH":
+            answer = partial(_same, OK)  # EXEC forgets the keys anyway
+        elif (
+            command.kind not in (_READ, _WRITE)
+            or command.unlogged
+            or b"no_multi" in command.flags
+            or (command is _MEMORY and word(argv[1]) in memory.OF_NODE)
+        ):
+            # Answers of one node must not get into the log (rule S4).
+            self.refuse(group, _NOT_IN_MULTI, argv)
+            return
+        elif command.subcommands:
+            try:
+                subcommand_of(argv, command.subcommands)
+            except Refused as refused:
+                self.refuse(group, refused.refusal, argv)
+                return
+        transaction.size += sum(map(len, argv))
+        if len(transaction) >= QUEUED_COMMANDS_MAX or transaction.size > QUEUED_BYTES_MAX:
+            transaction.commands.clear()
+            transaction.local.clear()
+            self.refuse(group, _MULTI_FULL, argv)
+            return
+        if answer is None:
+            transaction.commands.append(argv)
+            transaction.writes = transaction.writes or command.kind is _WRITE
+        else:
+            transaction.local.append((len(transaction.commands), answer))
+        self._state.queued = len(transaction)
+        group.say(self._state, self._counts, QUEUED)
+
+    def _discard(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        if self.current is None:
+            group.say(self._state, self._counts, _DISCARD_WITHOUT)
+        else:
+            self.end()
+            group.say(self._state, self._counts, OK)
+
+    def _once(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Inside MULTI: end it by `ONCE id sequence ack EXEC`; nothing else is allowed of ONCE (rule S2)."""
+        if len(argv) != 5 or argv[4].upper() != EXEC:
+            self.refuse(group, _NOT_IN_MULTI, argv)
+            return
+        transaction, changed = self.current, self._changed
+        assert transaction is not None
+        conditions = [b"", _NO_VERSION] if changed else self._conditions()
+        self.end()
+        if transaction.failed:
+            group.say(self._state, self._counts, _ABORTED)
+            return
+        # Through the log even without a command: what an EXEC of nothing says is kept as any other reply. And
+        # even when it can't run any more: an earlier attempt may have, and then its reply is repeated.
+        group.writes.append([ONCE_EXEC, *argv[1:4], b"%d" % len(transaction.commands), *conditions])
+        group.writes += transaction.commands
+        self._await(group, transaction)
+        group.size += transaction.size + sum(map(len, argv))
+
+    def _await(self, group: CommandGroup, transaction: Transaction) -> None:
+        """Count on the answer to an EXEC."""
+        group.answers += 1
+        group.scripts = True  # or others: it would take as long to look
+        if transaction.local:
+            group.then = transaction.complete
+            group.ended = True
+
+    def _exec(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        transaction = self.current
+        if transaction is None:
+            group.say(self._state, self._counts, EXEC_WITHOUT_MULTI)
+            return
+        conditions, changed = self._conditions(), self._changed
+        self.end()
+        if transaction.failed:
+            group.say(self._state, self._counts, _ABORTED)
+        elif changed:
+            group.say(self._state, self._counts, NullArray())
+        elif not transaction.commands and not conditions:
+            group.say(self._state, self._counts, transaction.complete([]))
+        else:
+            if not transaction.writes and not group.answers and not conditions:
+                group.block = transaction.commands
+            else:
+                group.writes.append([EXEC, b"%d" % len(transaction.commands), *conditions])
+                group.writes += transaction.commands
+            self._await(group, transaction)
+            group.size += transaction.size + sum(map(len, conditions))
+            if transaction.select is not None:
+                run(self._state, self._view, transaction.select)
+                group.ended = True
+
+    def _conditions(self) -> list[bytes]:
+        """Return the watched keys, each with its version (rule S7)."""
+        return [word for watched in self._watched.items() for word in watched]
+
+    def end(self) -> None:
+        """Be outside of a transaction, with no key watched."""
+        self.current = None
+        self._state.queued = -1
+        self._watched, self._changed = {}, False
+
+    # ------------------------------------------------------------------- WATCH
+
+    def _watch(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Have the versions of keys read. What follows belongs to the next group, which knows them."""
+        keys = list(dict.fromkeys(argv[1:]))
+        if self.current is not None:
+            group.say(self._state, self._counts, _WATCH_INSIDE)
+            return
+        known = len(self._watched.keys() | keys)
+        if known > WATCHED_KEYS_MAX or sum(map(len, self._watched)) + sum(map(len, keys)) > WATCHED_BYTES_MAX:
+            self._changed = True  # a client that does not look at errors must not lose an update
+            group.say(self._state, self._counts, _TOO_MANY_WATCHED)
+            return
+        group.reads.append((len(group.writes), [b"RAFT.VERSIONS", *keys]))
+        group.answers += 1
+        group.size += sum(map(len, keys))
+        group.then = partial(self._take_versions, keys)
+        group.ended = True
+
+    def _take_versions(self, keys: list[bytes], versions: Reply) -> Reply:
+        """Take the versions that a WATCH has read; returns its answer."""
+        if not isinstance(versions, list):
+            self._changed = True
+            return versions
+        for key, version in zip(keys, versions, strict=True):
+            assert isinstance(version, bytes)
+            if self._watched.setdefault(key, version) != version:
+                self._changed = True
+        return OK
+
+    def _unwatch(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        if self.current is not None:
+            self._queue(group, command, argv)
+            return
+        self._watched, self._changed = {}, False
+        group.say(self._state, self._counts, OK)
+
+
+def _same(reply: Reply) -> Reply:
+    return reply
+
+
+def _is_exec(argv: list[bytes]) -> bool:
+    return bool(argv) and len(argv[0]) == len(EXEC) and argv[0].upper() == EXEC
+
+
+_AROUND_MULTI: Final[dict[bytes, Callable[[Transactions, CommandGroup, Command, list[bytes]], None]]] = {
+    b"MULTI": Transactions._multi,
+    b"EXEC": Transactions._exec,
+    b"DISCARD": Transactions._discard,
+    b"ONCE": Transactions._once,
+    b"WATCH": Transactions._watch,
+    b"UNWATCH": Transactions._unwatch,
+}
+"""Commands that are not queued inside MULTI."""

@@ -1,0 +1,1 @@
+"""Connections: accepting them, flow control, limits and timeouts."""

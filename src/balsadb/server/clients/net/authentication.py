@@ -1,0 +1,71 @@
+"""Commands with passwords on a connection that is logged in: AUTH, HELLO and ACL SETUSER.
+
+To check or hash a password takes a while, and all that the client has sent behind the command waits.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.replica.request import Request
+from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
+from balsadb.server.auth.passwords import DEFAULT, WRONG_PASSWORD
+from balsadb.server.auth.user_changes import Loggable
+from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, logged_in
+from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.registry import ClientRegistry
+
+
+def log_in(
+    connection: Client, registry: ClientRegistry, logins: Logins, request: Request, login: Login
+) -> Attempt | None:
+    """Have the password of an AUTH or HELLO checked; return the attempt, unless no password is needed.
+
+    `request` is not for the replica: it stands in line for its answer.
+    """
+    checked = partial(_checked, connection, registry, request, login)
+    if login.user == DEFAULT and logins.accounts.open:
+        checked(login.refuse_open())
+        return None
+    assert connection.transport is not None
+    host = (connection.transport.get_extra_info("peername") or ("",))[0]
+    return logins.log_in(str(host), login.user, login.password, checked)
+
+
+def _checked(
+    connection: Client, registry: ClientRegistry, request: Request, login: Login, refusal: Refusal | None
+) -> None:
+    """Take what came of a log-in; a refused one changes nothing."""
+    if connection.transport is None:
+        return
+    state = connection.state
+    if refusal is None and not registry.admits(login.user, connection):
+        refusal = TOO_MANY_CLIENTS
+    reply = logged_in(state, registry.view, login) if refusal is None else refusal
+    request.replies = [reply]
+    request.context = None if request.context is None else state.resp3
+    if refusal is None:
+        connection.user_changed()
+    if refusal is WRONG_PASSWORD:
+        state.failed_logins += 1
+        if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:
+            connection.take_no_more()
+    connection.answered()
+
+
+def change_users(connection: Client, registry: ClientRegistry, logins: Logins, request: Request) -> None:
+    """Have the passwords of an ACL SETUSER hashed, and only then bring it to the replica."""
+
+    def submit(loggable: Loggable) -> None:
+        if connection.transport is None:
+            return
+        if not isinstance(loggable, list):
+            request.replies = [loggable]
+            connection.answered()
+        else:
+            request.commands = [loggable]
+            registry.submit(request)
+
+    logins.change_user(request.commands[0], submit)

@@ -1,0 +1,96 @@
+"""The client port: accepts connections, with TLS or without, and says what each begins as."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from typing import Final, cast
+
+from balsadb.server import sockets
+from balsadb.server.clients.net.connection import ClientConnection
+from balsadb.server.clients.net.preauth_connection import LoginConnection
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.tls.certificates import Certificates
+from balsadb.server.tls.listener import TlsListener
+
+BACKLOG: Final = 1024
+"""Connections waiting to be accepted. asyncio's default costs a second in a connection storm."""
+HANDSHAKES_MAX: Final = 128
+"""Clients at once in a TLS handshake, which takes the node up to 300 microseconds each."""
+KERNEL_UNSENT_BYTES: Final = 128 * 1024
+"""Bytes that the kernel takes for a client and can't send yet, beside what is on its way."""
+
+
+class Listener:
+    """Accepts the clients of a node."""
+
+    def __init__(self, registry: ClientRegistry, certificates: Certificates | None) -> None:
+        """With `certificates` the port speaks TLS."""
+        self._registry = registry
+        registry.begin_again = self._begin_again
+        self.certificates = certificates
+        self.tls_failures = 0
+        """Connections that did not get through a TLS handshake."""
+        self._server: asyncio.Server | TlsListener | None = None
+        self._held: list[int] = []
+        """Second descriptors of its sockets (`sockets.hold_high`)."""
+
+    async def start(self, host: str, port: int) -> None:
+        """Listen. Raises OSError when the address is taken."""
+        loop = asyncio.get_running_loop()
+        protocol = cast("Callable[[], asyncio.BaseProtocol]", self.protocol)
+        if self.certificates is None:
+            self._server = await loop.create_server(protocol, host, port, backlog=BACKLOG, reuse_address=True)
+        else:
+            self._server = TlsListener(
+                self.certificates,
+                protocol,
+                # On their way in they take up open files as clients do, so they count as such. And few at a
+                # time: all may make the node do its part of the handshake in the same moment.
+                lambda: min(HANDSHAKES_MAX, self._registry.room),
+                self._kept_out,
+            )
+            await self._server.start(host, port, BACKLOG)
+        for listening in self._server.sockets:
+            sockets.keep_alive(listening)
+            sockets.keep_unsent(listening, KERNEL_UNSENT_BYTES)
+            if (held := sockets.hold_high(listening.fileno())) is not None:
+                self._held.append(held)
+        self._registry.sweeper.start()
+
+    def _kept_out(self, why: str) -> None:
+        self.tls_failures += 1
+        event_log.say("tls-refused", "warning", port="client", message=why)
+
+    def stop_accepting(self) -> None:
+        """Take no new clients."""
+        while self._held:
+            os.close(self._held.pop())
+        if self._server is not None:
+            self._server.close()
+        self._registry.sweeper.stop()
+
+    def close(self) -> None:
+        """Close every client after writing what is ready."""
+        self.stop_accepting()
+        self._registry.close()
+
+    def protocol(self) -> ClientConnection | LoginConnection:
+        """Return what a new connection begins as."""
+        logins = self._registry.logins
+        if logins is None or logins.accounts.open:
+            return ClientConnection(self._registry)
+        return LoginConnection(self._registry, logins)
+
+    def _begin_again(self, transport: asyncio.Transport, data: bytes, eof: bool) -> None:
+        """Treat a client that has logged out as a new one that has sent `data`."""
+        stranger = self.protocol()
+        transport.set_protocol(cast(asyncio.BaseProtocol, stranger))
+        stranger.connection_made(transport)
+        if eof:
+            stranger.eof_received()
+        else:
+            transport.resume_reading()
+        stranger.data_received(data)

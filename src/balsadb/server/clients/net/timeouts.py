@@ -1,0 +1,114 @@
+"""Looks after the clients from time to time, and closes those that are stuck or silent for too long."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from balsadb.replica.replica import Replica
+from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.memory_limit import ClientBuffers
+from balsadb.server.clients.net.scheduler import Scheduler
+from balsadb.server.runtime.memory import give_back
+from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.telemetry.event_log import event_log
+
+SWEEP_SECONDS: Final = 1.0
+"""How often stuck clients are looked for."""
+SWEEP_PARTS: Final = 16
+"""Parts of a sweep, so that ten thousand clients don't delay the others."""
+GIVE_BACK_BYTES: Final = 16 * 1024 * 1024
+"""When clients hold this much less than they did, memory is given back to the system. Else it stays with the
+process in pieces, and the next attack takes more."""
+
+
+class Sweeper:
+    """Sweeps the clients of one node, a part at a time."""
+
+    def __init__(
+        self,
+        connections: Mapping[int, Client],
+        buffers: ClientBuffers,
+        scheduler: Scheduler,
+        replica: Replica,
+        idle_ms_max: int,
+    ) -> None:
+        self._connections = connections
+        self._buffers = buffers
+        self._scheduler = scheduler
+        self._replica = replica
+        self.idle_ms_max = idle_ms_max
+        """A client that is silent for as long is closed; 0: none is."""
+        self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
+        self._to_sweep: list[list[Client]] = []
+        """What is left of the sweep under way."""
+        self.lively: set[Client] = set()
+        """Clients that were written to, are stuck or hold something since the last sweep: only they need
+        a look, and there may be ten thousand others."""
+        self._most_buffered = 0
+        """The most that clients held at a sweep since memory was given back."""
+
+    def start(self) -> None:
+        """Begin to sweep."""
+        self._sweeping.start()
+
+    def stop(self) -> None:
+        """Sweep no more."""
+        self._sweeping.stop()
+
+    def close_idle(self, idle_ms_max: int) -> None:
+        """Close clients that are silent for as long, from now on; 0: none."""
+        self.idle_ms_max = idle_ms_max
+
+    def _sweep(self) -> None:
+        if not self._to_sweep:
+            clients = self.to_look_at()
+            self._to_sweep = [clients[part::SWEEP_PARTS] for part in range(SWEEP_PARTS)]
+            self._give_back()
+        self.sweep(self._to_sweep.pop())
+
+    def to_look_at(self) -> list[Client]:
+        """Return the clients that a sweep has to look at."""
+        clients = list(self._connections.values() if self.idle_ms_max else self.lively)
+        self.lively.clear()
+        return clients
+
+    def _give_back(self) -> None:
+        self._most_buffered = max(self._most_buffered, self._buffers.total_bytes)
+        if self._most_buffered - self._buffers.total_bytes >= GIVE_BACK_BYTES:
+            self._most_buffered = self._buffers.total_bytes
+            asyncio.get_running_loop().run_in_executor(None, give_back)
+
+    def sweep(self, connections: Sequence[Client]) -> None:
+        """Close clients that are stuck or idle: they hold memory and a place."""
+        for connection in connections:
+            try:
+                self._look_at(connection)
+            except Exception as error:
+                connection.fail(error)
+
+    def _look_at(self, connection: Client) -> None:
+        if connection.transport is None:
+            return
+        now_ms = self._replica.now_ms
+        if connection.stuck_since_ms:
+            self.lively.add(connection)
+        if connection in self._buffers.behind:
+            self._scheduler.go_on_later(connection)
+        if (why := connection.why_stuck(now_ms)) is not None:
+            event_log.say("client-closed", "warning", remote=connection.state.address, message=why)
+            connection.transport.abort()
+        elif self.idle_ms_max and self._is_idle(connection, now_ms):
+            connection.transport.abort()
+        elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
+            connection.weigh()  # a little unread input is not reported otherwise
+            self.lively.add(connection)
+
+    def _is_idle(self, connection: Client, now_ms: int) -> bool:
+        """Tell whether a client has said nothing for too long, by the monotonic clock."""
+        last_ms = connection.state.last_command_ms
+        if last_ms != connection.noticed_ms or connection.awaits_answers:
+            connection.noticed_ms, connection.quiet_since_ms = last_ms, now_ms
+            return False
+        return now_ms - connection.quiet_since_ms >= self.idle_ms_max

@@ -1,0 +1,57 @@
+"""How often the clients of this node name each key, for OBJECT FREQ and `redis-cli --hotkeys`.
+
+As in Redis, uses are counted only while `maxmemory-policy` is an LFU one. The counts are no part of the
+state: the state refuses OBJECT FREQ, and the connection puts the count in the place of that refusal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.errors import USES_NOT_COUNTED
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state.session_record import ONCE_WORDS
+
+KEYS_MAX: Final = 10_000
+"""Keys of one generation. A count is forgotten when a whole generation passes without a use of its key."""
+_LOOKS: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
+"""Commands that are no use of a key: tools send them for all keys."""
+
+
+class Uses:
+    """The counts of one node, by the hash of database and key, so that long keys take no more memory."""
+
+    def __init__(self) -> None:
+        self.counting = False
+        self._young: dict[int, int] = {}
+        self._old: dict[int, int] = {}
+
+    def choose(self, policy: bytes) -> None:
+        """Forget all counts, and count from now on if `policy` is an LFU one."""
+        self.counting = policy.endswith(b"-lfu")
+        self._young, self._old = {}, {}
+
+    def count(self, database: int, commands: Sequence[list[bytes]]) -> None:
+        """Count the keys of commands that a client has given."""
+        for argv in commands:
+            command = lookup(argv[0])
+            if command is not None and command.name == b"ONCE" and len(argv) > ONCE_WORDS:
+                argv = argv[ONCE_WORDS:]
+                command = lookup(argv[0])
+            if command is None or command.name in _LOOKS or not command.check_arity(len(argv)):
+                continue
+            for place in key_places(command.specs, argv):
+                name = hash((database, argv[place]))
+                self._young[name] = self._find(name) + 1
+                if len(self._young) >= KEYS_MAX:
+                    self._young, self._old = {}, self._young
+
+    def answer(self, database: int, key: bytes, reply: Reply) -> Reply:
+        """Return what a client is told of an OBJECT FREQ to which the state has given `reply`."""
+        return self._find(hash((database, key))) if reply is USES_NOT_COUNTED else reply
+
+    def _find(self, name: int) -> int:
+        return self._young.get(name) or self._old.get(name, 0)

@@ -1,0 +1,72 @@
+"""What of a client's commands others may see: operators in SLOWLOG and MONITOR.
+
+Passwords are taken out here. Whether the one who looks has the right to a command is asked by the callers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.kv.commands.spec import Command
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.server.telemetry.counters import ASKED_AS
+
+REDACTED: Final = b"(redacted)"
+
+
+def disclose(argv: Sequence[bytes]) -> list[bytes] | None:
+    """Return a command without passwords, in the words of its client; None: it is none, and may be a
+    password."""
+    words = [*argv[ASKED_WORDS:]] if argv[0] == ASKED else [*argv]
+    name = words[0]
+    if name in (EXEC, ONCE_EXEC):
+        return [b"EXEC"]
+    if b"." in name:  # what a node has made of it
+        return [ASKED_AS.get(name, name.partition(b".")[0])]
+    command = lookup(name)
+    if command is None or not command.check_arity(len(words)):
+        return None
+    first = first_secret(command, words)
+    if command.name == b"HELLO":
+        return [*words[:first], *[REDACTED] * len(words[first : first + 2]), *words[first + 2 :]]
+    return [*words[:first], *[REDACTED] * len(words[first:])]
+
+
+def first_secret(command: Command, words: Sequence[bytes]) -> int:
+    """Return from which word on a password may stand."""
+    match command.name:
+        case b"AUTH":
+            return 1
+        case b"HELLO":
+            places = [place for place, word in enumerate(words) if place > 1 and word.upper() == b"AUTH"]
+            return places[0] + 1 if places else len(words)
+        case b"ACL":
+            return 3 if words[1].upper() == b"SETUSER" else len(words)
+        case _:
+            return len(words)
+
+
+def is_for_operators(words: Sequence[bytes]) -> bool:
+    """Tell whether a command is one of administration, which a MONITOR does not show."""
+    command = lookup(words[0])
+    if command is None or not command.subcommands:
+        return command is None or b"admin" in command.flags
+    name = words[1].upper() if len(words) > 1 and len(words[1]) <= NAME_BYTES_MAX else b""
+    return any(b"admin" in one.flags for one in command.subcommands if one.name == name)
+
+
+def shorten(words: Sequence[bytes], words_max: int, bytes_max: int) -> list[bytes]:
+    """Return the words cut to a length, with a note of what is left out, as Redis writes it."""
+    kept = words if len(words) <= words_max else words[: words_max - 1]
+    found = [
+        word
+        if len(word) <= bytes_max
+        else b"%b... (%d more bytes)" % (word[:bytes_max], len(word) - bytes_max)
+        for word in kept
+    ]
+    if len(kept) < len(words):
+        found.append(b"... (%d more arguments)" % (len(words) - len(kept)))
+    return found

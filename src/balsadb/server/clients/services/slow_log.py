@@ -1,0 +1,113 @@
+"""The commands that took long to run at this node, for SLOWLOG.
+
+What counts is the time that a command itself takes, as in Redis: all other clients wait meanwhile. Its
+waiting for its turn, for other nodes and for the disk does not count. A command that changes data runs on
+every node, and is noted by the one whose client has sent it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from time import perf_counter_ns
+from typing import Final, NamedTuple
+
+from balsadb.kv.state.side_effects import Stopwatch
+from balsadb.replica.request import Request
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.settings import SLOW_COMMANDS, SLOWER_THAN_US
+from balsadb.server.clients.services.redaction import disclose, shorten
+from balsadb.server.telemetry.latency import COMMAND, Latency
+
+ENTRIES_LIMIT: Final = 4_096
+"""Beyond this `slowlog-max-len` keeps no more: each entry may take 4 KiB."""
+NEVER_NS: Final = 2**61
+WORDS_MAX: Final = 32
+WORD_BYTES_MAX: Final = 128
+"""What is kept of a command, as in Redis."""
+
+
+class Entry(NamedTuple):
+    """One slow command."""
+
+    number: int
+    time_s: int
+    took_us: int
+    words: list[bytes]
+    address: str
+    name: bytes
+    """What the client calls itself."""
+
+
+class SlowLog:
+    """The newest slow commands of one node."""
+
+    def __init__(self, wall_ms: Callable[[], int], watch: Callable[[Stopwatch | None], None]) -> None:
+        """`watch` has the commands timed from now on by a stopwatch, or by none."""
+        self.entries: deque[Entry] = deque()
+        """The newest first."""
+        self.slower_than_us, self.entries_max = SLOWER_THAN_US.default, SLOW_COMMANDS.default
+        self.latency = Latency(wall_ms)
+        self._wall_ms, self._watch = wall_ms, watch
+        self._number = 0
+        self.limit_ns = 0
+        """What takes as long is a slow command; more than anything takes when none is to be noted."""
+        self.stopwatch = Stopwatch(perf_counter_ns, 0)
+        self._choose_limit()
+
+    def choose(self, slower_than_us: int) -> None:
+        """Note commands that take as long; a negative number: none."""
+        self.slower_than_us = slower_than_us
+        self._choose_limit()
+
+    def choose_latency(self, threshold_ms: int) -> None:
+        """Note for LATENCY what takes as long; 0: nothing."""
+        self.latency.threshold_ms = threshold_ms
+        self._choose_limit()
+
+    def _choose_limit(self) -> None:
+        self.limit_ns = self.slower_than_us * 1000 if self.slower_than_us >= 0 else NEVER_NS
+        limits = [self.slower_than_us] if self.slower_than_us >= 0 else []
+        if self.latency.threshold_ms:
+            limits.append(self.latency.threshold_ms * 1000)
+        self.stopwatch.limit_ns = min(limits, default=0) * 1000
+        self.stopwatch.of_all_nodes = self.latency.threshold_ms > 0
+        self._watch(self.stopwatch if limits else None)
+
+    def keep(self, entries_max: int) -> None:
+        """Keep this many entries."""
+        self.entries_max = entries_max
+        while len(self.entries) > min(entries_max, ENTRIES_LIMIT):
+            self.entries.pop()
+
+    def look(self, answered: Sequence[Request] = ()) -> None:
+        """Take what the stopwatch has found in this turn, whose requests were answered."""
+        slow, self.stopwatch.slow = self.stopwatch.slow, []
+        # By identity: the same command may have come from several clients.
+        givers: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
+        for request in answered:
+            for argv in (*request.commands, *[read for _, read in request.reads]):
+                if id(argv) in givers:
+                    givers[id(argv)] = request.order.owner.state  # None when the node has asked for itself
+        for argv, took_ns in slow:
+            self.latency.add(COMMAND, took_ns / 1e9)
+            if (giver := givers[id(argv)]) is not None:
+                self.add(giver, argv, took_ns)
+
+    def add(self, client: ClientState, argv: Sequence[bytes], took_ns: int) -> None:
+        """Note a command of a client, if it took long."""
+        words = disclose(argv) if took_ns >= self.limit_ns else None
+        if words is None or not self.entries_max:
+            return
+        self.entries.appendleft(
+            Entry(
+                self._number,
+                self._wall_ms() // 1000,
+                took_ns // 1000,
+                shorten(words, WORDS_MAX, WORD_BYTES_MAX),
+                client.address,
+                client.name,
+            )
+        )
+        self._number += 1
+        self.keep(self.entries_max)

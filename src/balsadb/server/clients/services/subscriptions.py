@@ -1,0 +1,184 @@
+"""The subscribers of channels at this node.
+
+Every node delivers what is published when it applies the entry with it. So all subscribers of all nodes
+hear the same in the same order, and what a transaction publishes if and only if it commits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from enum import IntEnum
+from typing import Final
+
+from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.protocol.reply import Publication, Push, Refusal, Reply
+from balsadb.resp.encode import encode_reply
+from balsadb.server.clients.context.client_state import ClientState
+
+CHANNELS_MAX: Final = 65_536
+"""Channels and patterns of one client; past it nothing more is subscribed."""
+CLIENT_BYTES_MAX: Final = 32 * 1024 * 1024
+"""What they may take."""
+NODE_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The same for those of all clients."""
+SUBSCRIPTION_BYTES: Final = 320
+"""What one takes besides its name."""
+_TOO_LARGE: Final = Refusal(b"ERR subscriptions take too much memory, of this client or of all")
+_TOO_MANY: Final = Refusal(b"ERR a client subscribes to %d channels at most" % CHANNELS_MAX)
+
+
+class Kind(IntEnum):
+    """What a subscription is about."""
+
+    CHANNEL = 0
+    PATTERN = 1
+    SHARD = 2
+
+
+WORDS: Final = {
+    Kind.CHANNEL: (b"subscribe", b"unsubscribe", b"message"),
+    Kind.PATTERN: (b"psubscribe", b"punsubscribe", b"pmessage"),
+    Kind.SHARD: (b"ssubscribe", b"sunsubscribe", b"smessage"),
+}
+
+Deliver = Callable[[ClientState, bytes], None]
+"""Sends encoded messages to a client, behind what it was sent before."""
+MayHear = Callable[[ClientState, list[bytes]], bool]
+"""Tells whether a client could still give the command by which it has subscribed to something."""
+
+
+class Subscriptions:
+    """The subscribers of one node."""
+
+    def __init__(
+        self,
+        deliver: Deliver,
+        may_hear: MayHear = lambda client, argv: True,
+        listen: Callable[[bool], None] = lambda wanted: None,
+    ) -> None:
+        """`listen` is told when there are subscribers, and when there are none any more."""
+        self._deliver = deliver
+        self._may_hear = may_hear
+        self._listen = listen
+        self._clients: dict[Kind, dict[bytes, dict[ClientState, None]]] = {kind: {} for kind in Kind}
+        """By channel or pattern, in the order of their coming."""
+        self._globs: dict[bytes, Glob] = {}
+        """Of the patterns."""
+        self._bytes = 0
+        """What the subscriptions of all clients take."""
+        self.refusal: Refusal | None = None
+        """What new subscribers are told, once this node will never hear a message again."""
+
+    def subscribe(self, client: ClientState, kind: Kind, names: Iterable[bytes]) -> list[Reply]:
+        """Let a client listen to channels or patterns; return a reply for each."""
+        replies: list[Reply] = []
+        for name in names:
+            if self.refusal is not None:
+                replies.append(self.refusal)
+                continue
+            if sum(map(len, client.subscribed.values())) >= CHANNELS_MAX:
+                replies.append(_TOO_MANY)
+                continue
+            if kind is Kind.PATTERN and len(name) > PATTERN_BYTES_MAX:
+                replies.append(PATTERN_TOO_LONG)
+                continue
+            size = 0 if name in client.subscribed.get(kind, ()) else SUBSCRIPTION_BYTES + len(name)
+            if client.subscribed_bytes + size > CLIENT_BYTES_MAX or self._bytes + size > NODE_BYTES_MAX:
+                replies.append(_TOO_LARGE)
+                continue
+            client.subscribed_bytes += size
+            self._bytes += size
+            if kind is Kind.PATTERN:
+                self._globs.setdefault(name, Glob(name))
+            client.subscribed.setdefault(kind, {})[name] = None
+            self._clients[kind].setdefault(name, {})[client] = None
+            self._listen(True)
+            replies.append(Push([WORDS[kind][0], name, count(client, kind)]))
+        return replies
+
+    def unsubscribe(self, client: ClientState, kind: Kind, names: Sequence[bytes]) -> list[Reply]:
+        """Let a client listen no more to channels or patterns, or to none; return a reply for each."""
+        own = client.subscribed.get(kind, {})
+        replies: list[Reply] = []
+        wanted: list[bytes | None] = [*(names or own)]
+        for name in wanted or [None]:
+            if name is not None and name in own:
+                del own[name]
+                self._forget(client, kind, name)
+            replies.append(Push([WORDS[kind][1], name, count(client, kind)]))
+        return replies
+
+    def forget(self, client: ClientState) -> None:
+        """Let a client listen to nothing."""
+        for kind, names in client.subscribed.items():
+            for name in names:
+                self._forget(client, Kind(kind), name)
+        client.subscribed.clear()
+
+    def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
+        clients = self._clients[kind][name]
+        del clients[client]
+        client.subscribed_bytes -= SUBSCRIPTION_BYTES + len(name)
+        self._bytes -= SUBSCRIPTION_BYTES + len(name)
+        if not clients:
+            del self._clients[kind][name]
+            if kind is Kind.PATTERN:
+                del self._globs[name]
+            if not any(self._clients.values()):
+                self._listen(False)
+
+    def publish(self, messages: Iterable[Publication]) -> None:
+        """Deliver what entries have published, and note in each message how many clients got it."""
+        for message in messages:
+            kind = Kind.SHARD if message.shard else Kind.CHANNEL
+            if listeners := self._listeners(kind, message.channel):
+                self._send(listeners, [WORDS[kind][2], message.channel, message.content])
+                message.receivers += len(listeners)
+            if message.shard:
+                continue
+            for pattern, glob in list(self._globs.items()):
+                if glob.matches(message.channel):
+                    listeners = self._listeners(Kind.PATTERN, pattern)
+                    self._send(listeners, [b"pmessage", pattern, message.channel, message.content])
+                    message.receivers += len(listeners)
+
+    def _listeners(self, kind: Kind, name: bytes) -> list[ClientState]:
+        """Return the subscribers of a channel or pattern, without those that have lost the right to it."""
+        command = [WORDS[kind][0], name]
+        return [client for client in [*self._clients[kind].get(name, ())] if self._may_hear(client, command)]
+
+    def _send(self, clients: Iterable[ClientState], items: list[Reply]) -> None:
+        encoded: dict[bool, bytes] = {}
+        for client in clients:
+            data = encoded.get(client.resp3)
+            if data is None:
+                data = encoded[client.resp3] = encode_reply(Push(items), client.resp3)
+            self._deliver(client, data)
+
+    # ------------------------------------------------------------------ PUBSUB
+
+    def channels(self, kind: Kind, glob: Glob) -> list[bytes]:
+        """Return the channels that have subscribers."""
+        return [name for name in self._clients[kind] if glob.matches(name)]
+
+    def count(self, kind: Kind) -> int:
+        """Return how many channels or patterns have subscribers."""
+        return len(self._clients[kind])
+
+    def listeners(self, kind: Kind, name: bytes) -> int:
+        """Return how many clients listen to a channel."""
+        return len(self._clients[kind].get(name, ()))
+
+    @property
+    def patterns(self) -> int:
+        """How many patterns there are."""
+        return self.count(Kind.PATTERN)
+
+
+def count(client: ClientState, kind: Kind) -> int:
+    """Return what a reply tells of a client's subscriptions: those to shard channels are counted apart."""
+    subscribed = client.subscribed
+    if kind is Kind.SHARD:
+        return len(subscribed.get(Kind.SHARD, ()))
+    return len(subscribed.get(Kind.CHANNEL, ())) + len(subscribed.get(Kind.PATTERN, ()))

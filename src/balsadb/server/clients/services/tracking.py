@@ -1,0 +1,217 @@
+"""CLIENT TRACKING: clients that keep what they have read are told when it changes.
+
+The node that answered a read remembers its keys, and tells the client when it applies a change of one. It
+knows up to which log index the changes are in the answer, so none is missed between the two. A client hears
+of a key once; then it is forgotten until it is read again. With BCAST it hears of all keys with a prefix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.reply import Push, Reply
+from balsadb.raft.types import Index
+from balsadb.replica.request import Request
+from balsadb.replica.touched import Touched
+from balsadb.resp.encode import encode_reply
+from balsadb.server.clients.context.client_state import ClientState, Interest
+from balsadb.server.clients.context.settings import TRACKED_KEYS
+
+KEYS_BYTES_MAX: Final = 64 * 1024 * 1024
+"""Bytes of all keys that are remembered, with their readers; past it clients must forget the oldest."""
+KEY_BYTES: Final = 256
+"""What a key takes besides its own bytes."""
+READER_BYTES: Final = 48
+"""What each of its readers takes."""
+CHANNEL: Final = b"__redis__:invalidate"
+
+
+class Tracking:
+    """What the clients of one node want to hear of."""
+
+    def __init__(
+        self,
+        deliver: Callable[[ClientState, bytes], None],
+        find: Callable[[int], ClientState | None],
+        may_see: Callable[[ClientState, bytes], bool],
+        switch: Callable[[bool], None],
+    ) -> None:
+        """`deliver` sends a client bytes, and `find` returns one by its number.
+
+        `may_see` tells whether a client has a right to a key, and `switch` has changes told, or not any more.
+        """
+        self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
+        self._interests: dict[Interest, None] = {}
+        self._readers: dict[bytes, dict[Interest, Index]] = {}
+        """By key: the clients that have read it, with the changes up to which log index. Those of old
+        interests are still there until the key changes."""
+        self._bytes = 0
+        """Of these keys."""
+        self._prefixes: dict[bytes, dict[Interest, None]] = {}
+        self.keys_max = TRACKED_KEYS.default
+        """The same for their number, by CONFIG SET; 0 for no other bound than that of the bytes."""
+
+    @property
+    def clients(self) -> int:
+        """How many clients track keys."""
+        return len(self._interests)
+
+    @property
+    def keys(self) -> int:
+        """How many keys are remembered."""
+        return len(self._readers)
+
+    @property
+    def items(self) -> int:
+        """How many clients have read them, counted for each key."""
+        return sum(map(len, self._readers.values()))
+
+    @property
+    def prefixes(self) -> int:
+        """How many prefixes clients have named."""
+        return len(self._prefixes)
+
+    def begin(self, interest: Interest, prefixes: Sequence[bytes]) -> None:
+        """Tell a client of what it reads, or of all keys with some prefixes."""
+        if not self._interests:
+            self._switch(True)
+        self._interests[interest] = None
+        for prefix in prefixes:
+            interest.prefixes[prefix] = None
+            self._prefixes.setdefault(prefix, {})[interest] = None
+
+    def end(self, client: ClientState) -> None:
+        """Tell a client of nothing any more."""
+        interest, client.tracking = client.tracking, None
+        if interest is None:
+            return
+        interest.ended = True
+        del self._interests[interest]
+        for prefix in interest.prefixes:
+            del self._prefixes[prefix][interest]
+            if not self._prefixes[prefix]:
+                del self._prefixes[prefix]
+        if not self._interests:
+            self._switch(False)
+            self._forget_keys()
+
+    def _forget_keys(self) -> None:
+        self._readers.clear()
+        self._bytes = 0
+
+    def limit(self, keys_max: int) -> None:
+        """Remember no more keys than that."""
+        self.keys_max = keys_max
+        self._trim()
+
+    # ------------------------------------------------------------------ reads
+
+    def remember(self, requests: Sequence[Request]) -> None:
+        """Note what was read, before `tell` is given the changes of the same turn."""
+        for request in requests:
+            interest: Interest | None = request.tracker
+            if interest is None or interest.ended:
+                continue
+            for key in keys_read(request):
+                readers = self._readers.get(key)
+                if readers is None:
+                    readers = self._readers[key] = {}
+                    self._bytes += KEY_BYTES + len(key)
+                if interest not in readers:
+                    self._bytes += READER_BYTES
+                readers[interest] = request.seen_index
+        self._trim()
+
+    def _trim(self) -> None:
+        """Forget the oldest keys when there are too many, and tell their readers to drop their copies."""
+        while self._bytes > KEYS_BYTES_MAX or len(self._readers) > self.keys_max > 0:
+            key = next(iter(self._readers))
+            for interest in self._forget(key):
+                self._send(interest, [key])
+
+    def _forget(self, key: bytes) -> list[Interest]:
+        self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(self._readers[key])
+        return [interest for interest in self._readers.pop(key) if not interest.ended]
+
+    # ---------------------------------------------------------------- changes
+
+    def tell(self, touched: Sequence[Touched]) -> None:
+        """Tell the clients what has happened to keys."""
+        for one in touched:
+            if one.key is None:
+                self._forget_keys()
+                for interest in list(self._interests):
+                    self._send(interest, None)
+            elif one.key in self._readers:
+                self._invalidate(one.key, one)
+        if self._prefixes:
+            self._broadcast(touched)
+
+    def _invalidate(self, key: bytes, change: Touched) -> None:
+        readers = self._readers[key]
+        for interest, seen in list(readers.items()):
+            if seen >= change.index and not interest.ended:
+                continue  # it has read what the change has made
+            del readers[interest]
+            self._bytes -= READER_BYTES
+            if not (interest.ended or (interest.no_loop and _writer(change) is interest.client)):
+                self._send(interest, [key])
+        if not readers:
+            self._forget(key)
+
+    def _broadcast(self, touched: Sequence[Touched]) -> None:
+        """Tell the clients with prefixes, each prefix at once."""
+        writers: dict[bytes, ClientState | None] = {}
+        for one in touched:
+            if one.key is not None:
+                writer = _writer(one)
+                writers[one.key] = writer if writers.get(one.key, writer) is writer else None
+        for prefix, interests in list(self._prefixes.items()):
+            keys = [key for key in writers if key.startswith(prefix)]
+            for interest in list(interests):
+                client = interest.client
+                own = [key for key in keys if not (interest.no_loop and writers[key] is client)]
+                if seen := [key for key in own if self._may_see(client, key)]:
+                    self._send(interest, seen)
+
+    def _send(self, interest: Interest, keys: Sequence[bytes] | None) -> None:
+        """Send a client the keys that it must read again; None for all."""
+        target: ClientState | None = interest.client
+        if interest.redirect:
+            target = self._find(interest.redirect)
+        if target is None:
+            interest.broken = True
+            if interest.client.resp3:
+                broken = Push([b"tracking-redir-broken", interest.redirect])
+                self._deliver(interest.client, encode_reply(broken, True))
+            return
+        content: Reply = None if keys is None else list(keys)
+        if target.resp3:
+            self._deliver(target, encode_reply(Push([b"invalidate", content]), True))
+        elif interest.redirect and any(target.subscribed.values()):
+            self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False))
+
+
+def _writer(change: Touched) -> ClientState | None:
+    """Return the client that has made a change, if it was one of this node alone."""
+    if change.writer is None or change.writer.owner is None:
+        return None
+    state: ClientState | None = getattr(change.writer.owner, "state", None)
+    return state
+
+
+def keys_read(request: Request) -> Iterator[bytes]:
+    """Yield the keys that a request's commands have read without changing them."""
+    for argv in [*request.commands, *[argv for _, argv in request.reads]]:
+        words = argv[ASKED_WORDS:] if argv[0] == ASKED else argv
+        command = lookup(words[0])
+        if command is None or command.kind is not Kind.READ or command.group == b"scripting":
+            continue  # scripts need not read the keys that they are given
+        if b"." not in command.name:
+            yield from [words[place] for place in key_places(command.specs, words)]
+    yield from request.seen_keys

@@ -1,0 +1,1 @@
+"""The HTTP port: health checks, metrics, backups and the dashboard."""

@@ -1,0 +1,322 @@
+"""The dashboard's commands: a log-in, and Redis commands over HTTP.
+
+    GET  /session    who one is, and what the dashboard may do
+    POST /login      {"user": ..., "password": ...}; sets a cookie
+    POST /logout
+    GET  /commands   what commands there are, for completion
+    GET  /backup     a file for `balsadb restore`
+    POST /commands   {"database": 0, "commands": [["GET", "k"]]}, each character a byte; answers as the client
+                     port does
+
+A web page of another site must not get at the data by way of its visitor. So a POST needs a header that only
+a page of this origin can send, and JSON. Where no password is asked for, a name could lead a browser here
+that thinks it is elsewhere; so this node must be called by a name of its own, or by an address.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import secrets
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Annotated, Final, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+from aiohttp import web
+
+from balsadb.kv.apply.permissions import Rights
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.errors import no_permission
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.store.databases import DATABASES
+from balsadb.server.auth.accounts import Identity
+from balsadb.server.auth.dashboard_sessions import SESSION_SECONDS, Sessions
+from balsadb.server.auth.passwords import DEFAULT
+from balsadb.server.clients.net import in_process
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.http.access import NO_CREDENTIALS, Access, refuse
+
+OWN_HEADER: Final = "X-BalsaDB"
+"""Only a script of the same origin can send it."""
+LOGIN_BYTES_MAX: Final = 4 * 1024
+COMMANDS_BYTES_MAX: Final = 2 * 1024 * 1024
+"""Of one request's JSON."""
+COMMANDS_MAX: Final = 1_000
+"""Commands of one request."""
+LISTEN_SECONDS_MAX: Final = 10
+BODY_SECONDS_MAX: Final = 30.0
+"""How long a body may take to come."""
+
+_READER: Final = b"of the dashboard"
+_READING: Final = Rights(
+    _READER,
+    b"+@read +raft|status +raft|members +raft|backup +info +client|list +config|get +select +ping +echo "
+    b"+command +acl|whoami +time +memory|help +role".split(),
+    (b"~*",),
+    (b"*",),
+)
+"""What a dashboard may do that only reads."""
+_MEMBER_CHANGES: Final = (
+    b"RAFT ADD id peers clients".split(),
+    b"RAFT REPLACE old id peers clients".split(),
+    b"RAFT REMOVE id".split(),
+)
+
+_HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+_T = TypeVar("_T")
+
+
+class _Login(msgspec.Struct, forbid_unknown_fields=True):
+    user: str
+    password: str
+
+
+class _Batch(msgspec.Struct, forbid_unknown_fields=True):
+    commands: list[list[str]]
+    database: int = 0
+    listen_seconds: Annotated[float, msgspec.Meta(ge=0, le=LISTEN_SECONDS_MAX)] = 0
+    """To hear for so long what a command such as MONITOR tells."""
+
+
+class Console:
+    """What the dashboard of one node may do."""
+
+    def __init__(
+        self,
+        registry: ClientRegistry,
+        access: Access,
+        own_names: Collection[str],
+        *,
+        reads_only: bool = False,
+    ) -> None:
+        """`own_names` are hosts by which browsers may call this node; addresses always are."""
+        self._registry = registry
+        self._access = access
+        self._own_names = {"localhost", *map(str.lower, own_names)}
+        self._reads_only = reads_only
+        self._sessions = Sessions(
+            asyncio.get_running_loop().time,
+            lambda user: () if access.logins is None else access.logins.accounts.hashes(user),
+        )
+        # A browser sends the cookies of a host to all its ports, and each may be a node.
+        self._cookie = f"balsadb-{secrets.token_hex(4)}"
+        self._words = msgspec.json.encode(_describe_commands())
+
+    def add_routes(self, router: web.UrlDispatcher) -> None:
+        """Answer its requests."""
+        router.add_get("/session", self._tell_session, allow_head=False)
+        router.add_post("/login", self._log_in)
+        router.add_post("/logout", self._log_out)
+        router.add_get("/commands", self._list_commands, allow_head=False)
+        router.add_post("/commands", self._run)
+
+    # ------------------------------------------------------------------- who asks
+
+    def find_user(self, request: web.Request) -> Identity | None:
+        """Return who has sent a request; None: the sender has to log in."""
+        logins = self._access.logins
+        if logins is None or not self._access.asks:
+            return DEFAULT, 0
+        who = self._sessions.find(request.cookies.get(self._cookie, ""))
+        return None if who is None or logins.accounts.identify(who[0]) != who else who
+
+    def refuse_foreign(self, request: web.Request) -> str | None:
+        """Say why a request can't come from this node's own page, or None."""
+        site, origin = request.headers.get("Sec-Fetch-Site"), request.headers.get("Origin")
+        # Not `request.host`: without this header older versions of aiohttp ask the DNS, and the node waits.
+        host = request.headers.get("Host", "")
+        if site is not None:
+            if site != "same-origin":
+                return "this is for the dashboard's own page"
+        elif origin is not None and origin.partition("://")[2] != host:
+            return "this is for the dashboard's own page; a proxy has to leave the Host header as it is"
+        if not self._access.asks and not self._is_own(host):
+            return "without a password this node answers only to its address or its own name"
+        if not self._access.trusts(request):
+            return "commands need a password (--password-file) or a certificate (--tls-ca) here"
+        return None
+
+    def judge_download(
+        self, request: web.Request, argv: Sequence[bytes]
+    ) -> web.Response | Callable[[], Refusal | None]:
+        """Return what tells at any moment why the sender may not do what `argv` calls it, or None.
+
+        Or return what to answer instead. It is a link of this node's own page that leads here, and that can't
+        send our header: so a browser has to say where it stands, or to have the cookie.
+        """
+        reason = self.refuse_foreign(request)
+        if reason is None and not self._access.asks and "Sec-Fetch-Site" not in request.headers:
+            reason = "this browser does not say where the link stands; use balsadb backup"
+        if reason is not None:
+            return web.Response(text=reason, status=403)
+        who, logins = self.find_user(request), self._access.logins
+        if who is None:
+            return refuse(NO_CREDENTIALS, {})
+        judge = (lambda: None) if logins is None else partial(logins.accounts.refuse, who, argv)
+        refusal = judge()
+        return judge if refusal is None else refuse(refusal, {})
+
+    def _is_own(self, host: str) -> bool:
+        try:
+            name = urlsplit(f"//{host}").hostname or ""
+            if name in self._own_names:
+                return True
+            ipaddress.ip_address(name)
+        except ValueError:
+            return False
+        return True
+
+    # -------------------------------------------------------------------- answers
+
+    async def _tell_session(self, request: web.Request) -> web.Response:
+        who = self.find_user(request)
+        told = {
+            "user": None if who is None else who[0].decode(errors="replace"),
+            "login": self._access.asks,
+            "reads_only": self._reads_only,
+            "member_changes": [] if who is None else self._member_changes(who),
+            "problem": self.refuse_foreign(request),
+        }
+        return _json(msgspec.json.encode(told))
+
+    def _member_changes(self, who: Identity) -> list[str]:
+        """Return the changes of the members that the page offers a user."""
+        logins = self._access.logins
+        return [
+            argv[1].decode()
+            for argv in (() if self._reads_only else _MEMBER_CHANGES)
+            if logins is None or logins.accounts.refuse(who, argv) is None
+        ]
+
+    async def _log_in(self, request: web.Request) -> web.Response:
+        asked = await self._read(request, _Login, LOGIN_BYTES_MAX)
+        if isinstance(asked, web.Response):
+            return asked
+        logins = self._access.logins
+        if logins is None or not self._access.asks:
+            return web.Response(text="no password is needed", status=400)
+        user, password = (word.encode(errors="surrogateescape") for word in (asked.user, asked.password))
+        who = await logins.check(request.remote or "", user or DEFAULT, password)
+        if isinstance(who, Refusal):
+            return refuse(who, {})
+        self._sessions.end(request.cookies.get(self._cookie, ""))
+        response = web.Response(status=204, headers=_HEADERS)
+        response.set_cookie(
+            self._cookie,
+            self._sessions.begin(who),
+            max_age=SESSION_SECONDS,
+            httponly=True,
+            samesite="Strict",
+            secure=request.secure,
+        )
+        return response
+
+    async def _log_out(self, request: web.Request) -> web.Response:
+        asked = await self._read(request, dict[str, str], LOGIN_BYTES_MAX)
+        if isinstance(asked, web.Response):
+            return asked
+        self._sessions.end(request.cookies.get(self._cookie, ""))
+        response = web.Response(status=204, headers=_HEADERS)
+        response.del_cookie(self._cookie, httponly=True, samesite="Strict", secure=request.secure)
+        return response
+
+    async def _list_commands(self, request: web.Request) -> web.Response:
+        return _json(self._words)
+
+    async def _run(self, request: web.Request) -> web.Response:
+        if self.find_user(request) is None:
+            return refuse(NO_CREDENTIALS, {})  # a long body takes the node a while
+        asked = await self._read(request, _Batch, COMMANDS_BYTES_MAX)
+        if isinstance(asked, web.Response):
+            return asked
+        if not 0 < len(asked.commands) <= COMMANDS_MAX or not all(asked.commands):
+            return web.Response(text=f"send 1 to {COMMANDS_MAX} commands", status=400)
+        try:
+            commands = [[word.encode("latin-1") for word in command] for command in asked.commands]
+        except UnicodeEncodeError:
+            return web.Response(text="each character stands for one byte", status=400)
+        if not 0 <= asked.database < DATABASES:
+            return web.Response(text="there is no such database", status=400)
+        who = self.find_user(request)
+        if who is None:
+            return refuse(NO_CREDENTIALS, {})
+        if (refusal := self._refuse(who, asked.database, commands)) is not None:
+            return refuse(refusal, {})
+        try:
+            replies = await in_process.run(
+                self._registry,
+                who,
+                (_end(request, "peername"), _end(request, "sockname")),
+                commands,
+                asked.database,
+                asked.listen_seconds,
+            )
+        except in_process.TooLong:
+            return web.Response(text="the answer is too long: ask for parts of it", status=413)
+        except TimeoutError:
+            return web.Response(text="no answer came in time; the commands may still run", status=504)
+        return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
+
+    def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> Refusal | None:
+        """Say what the port forbids before the user's rights are asked at each command, or None."""
+        logins = self._access.logins
+        if database and logins is not None:
+            select = [b"SELECT", b"%d" % database]
+            if (refusal := logins.accounts.refuse(who, select)) is not None:
+                return refusal
+        refusals = map(_refuse_change, commands if self._reads_only else ())
+        return next((refusal for refusal in refusals if refusal is not None), None)
+
+    async def _read(self, request: web.Request, kind: type[_T], size_max: int) -> _T | web.Response:
+        """Return the JSON of a request by this node's own page, or what to answer instead."""
+        if OWN_HEADER not in request.headers or request.content_type != "application/json":
+            return web.Response(text=f"send JSON, with a header {OWN_HEADER}", status=403)
+        if (reason := self.refuse_foreign(request)) is not None:
+            return web.Response(text=reason, status=403)
+        body = bytearray()
+        try:
+            async with asyncio.timeout(BODY_SECONDS_MAX):
+                async for piece in request.content.iter_any():
+                    body += piece
+                    if len(body) > size_max:
+                        return web.Response(text=f"more than {size_max} bytes", status=413)
+        except TimeoutError:
+            return web.Response(text="the request did not come in time", status=408)
+        try:
+            return msgspec.json.decode(bytes(body), type=kind)
+        except msgspec.MsgspecError as error:
+            return web.Response(text=str(error), status=400)
+
+
+def _refuse_change(argv: list[bytes]) -> Refusal | None:
+    """Say why a dashboard that only reads may not run a command, or None."""
+    name = b"|".join(argv[:2]).upper()
+    if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):  # which go with the right to CONFIG GET
+        return no_permission(_READER, name)
+    return _READING.refuse(argv)
+
+
+def _json(body: bytes) -> web.Response:
+    return web.Response(body=body, headers={**_HEADERS, "Content-Type": "application/json"})
+
+
+def _end(request: web.Request, which: str) -> in_process.Endpoint:
+    """Return the address of an end of the connection that a request came by."""
+    found = None if request.transport is None else request.transport.get_extra_info(which)
+    return (str(found[0]), int(found[1])) if isinstance(found, tuple) else ("", 0)
+
+
+def _describe_commands() -> list[tuple[str, str, str, list[tuple[str, str]]]]:
+    """Return of each command its name, arguments and meaning, and of its subcommands name and meaning."""
+    return [
+        (
+            command.name.decode(),
+            command.syntax.decode(),
+            command.summary.decode(),
+            [(sub.name.decode(), sub.summary.decode()) for sub in command.subcommands],
+        )
+        for command in COMMANDS.values()
+        if b"." not in command.name
+    ]

@@ -1,0 +1,139 @@
+"""/events: what /status says, sent to the dashboard once a second as server-sent events.
+
+    event: history    data: samples of the last minutes, once at the beginning
+    event: status     data: /status, and in `samples` the newest seconds
+
+The event is made once for all streams. Without readers no event is made. A reader that does not keep up is
+dropped, and with one reader too many the oldest one of the address that has the most; its browser reconnects.
+So no number of open pages keeps another one out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+from aiohttp import web
+
+from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.status.introspection import Introspection
+
+STREAMS_MAX: Final = 8
+"""Readers at once; one more takes the place of another."""
+QUEUE_MAX: Final = 5
+"""Events that wait for one reader; with one more it is dropped."""
+PERIOD_SECONDS: Final = 1.0
+SAMPLES: Final = 3
+"""Samples in one event, so that a reader misses none."""
+RETRY_MS: Final = 1000
+"""A browser reconnects after this time."""
+
+_HEADERS: Final = {
+    "Content-Type": "text/event-stream",
+    "Cache-Control": "no-store",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class _Stream:
+    """One reader."""
+
+    __slots__ = ("host", "pieces", "transport")
+
+    def __init__(self, request: web.Request) -> None:
+        self.host = request.remote
+        self.transport = request.transport
+        self.pieces: asyncio.Queue[bytes | None] = asyncio.Queue(QUEUE_MAX)
+        """None ends the stream."""
+
+    def put(self, piece: bytes | None) -> None:
+        """Queue an event, or drop the reader."""
+        try:
+            self.pieces.put_nowait(piece)
+        except asyncio.QueueFull:
+            if self.transport is not None:
+                self.transport.abort()  # its handler is stuck in a write, which fails now
+
+    def end(self) -> None:
+        """End the stream, at once if the reader does not keep up."""
+        if self.pieces.empty() or self.transport is None:
+            self.put(None)
+        else:
+            self.transport.abort()
+
+
+class Events:
+    """All streams of one node."""
+
+    def __init__(self, introspection: Introspection) -> None:
+        self._introspection = introspection
+        self._streams: dict[_Stream, None] = {}
+        self._publishing = Periodic("telling the dashboards", PERIOD_SECONDS, self._publish)
+        self._stopped = False
+
+    @property
+    def readers(self) -> int:
+        """Number of open streams."""
+        return len(self._streams)
+
+    async def follow(self, request: web.Request) -> web.StreamResponse:
+        """Serve one reader until it leaves or the node stops."""
+        if self._stopped:
+            return web.Response(text="this node stops", status=503)
+        if len(self._streams) >= STREAMS_MAX:
+            self._make_room()
+        stream = _Stream(request)
+        self._streams[stream] = None
+        try:
+            response = web.StreamResponse(headers=_HEADERS)
+            response.force_close()  # a stream that has ended leaves no idle connection behind
+            await response.prepare(request)
+            stream.put(
+                b"retry: %d\n" % RETRY_MS + _event("history", list(self._introspection.history.samples))
+            )
+            if self._publishing.running:
+                stream.put(self._status())
+            else:
+                self._publishing.start()
+            with contextlib.suppress(ConnectionError):  # readers leave when they like; that is no fault
+                while (piece := await stream.pieces.get()) is not None:
+                    await response.write(piece)
+                await response.write_eof()
+            return response
+        finally:
+            self._streams.pop(stream, None)
+            if not self._streams:
+                self._publishing.stop()
+
+    def _make_room(self) -> None:
+        """End the oldest stream of the address that has the most."""
+        held = Counter(stream.host for stream in self._streams)
+        most = max(held.values())
+        oldest = next(stream for stream in self._streams if held[stream.host] == most)
+        del self._streams[oldest]
+        oldest.end()
+
+    async def stop(self) -> None:
+        """End all streams."""
+        self._stopped = True
+        self._publishing.stop()
+        for stream in self._streams:
+            stream.put(None)
+
+    def _publish(self) -> None:
+        event = self._status()
+        for stream in self._streams:
+            stream.put(event)
+
+    def _status(self) -> bytes:
+        samples = self._introspection.history.samples
+        newest = list(islice(samples, max(0, len(samples) - SAMPLES), None))
+        return _event("status", self._introspection.status() | {"samples": newest})
+
+
+def _event(name: str, data: Any) -> bytes:
+    return b"event: %b\ndata: %b\n\n" % (name.encode(), msgspec.json.encode(data))

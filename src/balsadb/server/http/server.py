@@ -1,0 +1,316 @@
+"""The HTTP port: health, for load balancers, orchestrators and people with curl; figures; backups.
+
+`/livez` answers 200 as long as the process runs its loop. `/readyz` answers 200 when this node can serve and
+503 with one sentence when it can not. `/metrics` is for Prometheus, `/status` for programs (JSON), `/` for
+people: a page that follows `/events`. `POST /backup` answers the whole state, for `balsadb backup`. The
+page's commands are in `console.py`.
+
+Where clients need a password, `/backup` and the commands do, too. The others never do: they show figures of
+the node and where the servers are, no key, value or client, and load balancers and Prometheus must get at
+them.
+
+Everything else is 404. aiohttp takes a quarter of a second to import, so only a server imports this module.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import time
+from collections.abc import AsyncGenerator, Callable, Mapping
+from typing import Final, TypeAlias
+
+import msgspec
+from aiohttp import web
+
+from balsadb.errors import UsageError
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.server.backup.taking import Backups, Unavailable
+from balsadb.server.http.access import Access
+from balsadb.server.http.access import refuse as refuse_caller
+from balsadb.server.http.console import Console
+from balsadb.server.http.events import Events
+from balsadb.server.http.page import Page
+from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.metrics import CONTENT_TYPE, Metrics
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.tls.certificates import Certificates
+from balsadb.server.tls.listener import TlsListener
+from balsadb.util.address import format_address
+
+BODY_BYTES_MAX: Final = 1024
+"""No request here has a body; this is what one may have before it is refused."""
+LINE_BYTES_MAX: Final = 2048
+"""Longest request line and longest header."""
+KEEPALIVE_S: Final = 15.0
+"""How long an idle connection stays open after a response."""
+SHUTDOWN_S: Final = 1.0
+"""How long a stop waits for responses under way."""
+STALLED_S: Final = 30.0
+"""A client that takes nothing of its answer for this long is given up."""
+BACKLOG: Final = 64
+"""Connections waiting to be accepted."""
+
+Readiness: TypeAlias = Callable[[], str | None]
+"""Returns None when the node can serve, else one sentence that says why not."""
+
+_READY: Final[web.AppKey[Readiness]] = web.AppKey("ready")
+_BACKUPS: Final[web.AppKey[Backups]] = web.AppKey("backups")
+_INTROSPECTION: Final[web.AppKey[Introspection]] = web.AppKey("introspection")
+_METRICS: Final[web.AppKey[Metrics]] = web.AppKey("metrics")
+_EVENTS: Final[web.AppKey[Events]] = web.AppKey("events")
+_ACCESS: Final[web.AppKey[Access]] = web.AppKey("access")
+_CONSOLE: Final[web.AppKey[Console]] = web.AppKey("console")
+_PAGE: Final[web.AppKey[Page]] = web.AppKey("page")
+
+BACKUP: Final = (b"RAFT", b"BACKUP")
+"""What it is called to fetch a backup, where it is asked whether a user may."""
+
+_FIGURES_HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+
+
+def create_app(
+    ready: Readiness,
+    backups: Backups | None = None,
+    introspection: Introspection | None = None,
+    access: Access | None = None,
+    console: Console | None = None,
+) -> web.Application:
+    """Return the application.
+
+    `ready` is asked at every request to /readyz, `backups` gives the state, `introspection` all the figures.
+    `access` says who may have a backup; without it every caller may. `console` runs the dashboard's commands.
+    """
+    app = web.Application(client_max_size=BODY_BYTES_MAX)
+    app[_READY] = ready
+    app[_ACCESS] = access or Access(None, is_open=True, needs_certificate=False)
+    app.router.add_get("/livez", _live)
+    app.router.add_get("/readyz", _ready)
+    if backups is not None:
+        app[_BACKUPS] = backups
+        app.router.add_post("/backup", _backup)
+    if introspection is not None:
+        _add_figures(app, introspection)
+    if console is None:
+        app.router.add_get("/session", _no_session, allow_head=False)
+    else:
+        app[_CONSOLE] = console
+        console.add_routes(app.router)
+        if backups is not None:
+            app.router.add_get("/backup", _download, allow_head=False)
+    app.router.add_route("*", "/{anything:.*}", _not_found)
+    return app
+
+
+def _add_figures(app: web.Application, introspection: Introspection) -> None:
+    app[_INTROSPECTION], app[_METRICS], app[_PAGE] = introspection, Metrics(introspection), Page()
+    app[_EVENTS] = events = Events(introspection)
+    for path in app[_PAGE].files:
+        app.router.add_get(path, _dashboard)
+    app.router.add_get("/events", _follow, allow_head=False)
+    app.router.add_get("/metrics", _metrics)
+    app.router.add_get("/status", _status)
+    app.on_shutdown.append(lambda _: events.stop())
+
+
+class _Site(web.BaseSite):
+    """A listening socket with a bound on its connections."""
+
+    def __init__(
+        self,
+        runner: web.AppRunner,
+        host: str,
+        port: int,
+        connections_max: int,
+        certificates: Certificates | None,
+    ) -> None:
+        super().__init__(runner, backlog=BACKLOG)
+        self._certificates = certificates
+        self._tls_listener: TlsListener | None = None
+        self._host, self._port = host, port
+        self._connections_max = connections_max
+
+    @property
+    def name(self) -> str:
+        """Say where it listens."""
+        return format_address(self._host, self._port)
+
+    async def start(self) -> None:
+        """Listen."""
+        await super().start()
+        loop = asyncio.get_running_loop()
+        if self._certificates is None:
+            self._server = await loop.create_server(
+                self._accept, self._host, self._port, backlog=self._backlog
+            )
+            return
+        self._tls_listener = TlsListener(
+            self._certificates,
+            self._accept,
+            lambda: self._connections_max,
+            lambda why: event_log.say("tls-refused", "warning", port="http", message=why),
+        )
+        await self._tls_listener.start(self._host, self._port, self._backlog)
+
+    async def stop(self) -> None:
+        """Stop listening."""
+        if self._tls_listener is not None:
+            self._tls_listener.close()
+        await super().stop()
+
+    def _accept(self) -> web.RequestHandler:
+        """Make room for a connection: a health check must get through, however many connections others leave
+        open."""
+        server = self._runner.server
+        assert server is not None
+        for one in server.connections[: len(server.connections) - self._connections_max + 1]:
+            transport = one.transport
+            one.force_close()
+            if transport is not None:
+                transport.abort()  # a client that does not read its answers would keep its place for ever
+        return server()
+
+
+async def start(
+    app: web.Application,
+    host: str,
+    port: int,
+    connections_max: int = 32,
+    certificates: Certificates | None = None,
+) -> web.AppRunner:
+    """Listen on `host:port` (port 0: any free one, see `runner.addresses`), by TLS with `certificates`.
+
+    One more than `connections_max` connections closes the oldest. Raises UsageError with a sentence when
+    listening can't be done.
+    """
+    runner = web.AppRunner(
+        app,
+        access_log=None,
+        handle_signals=False,
+        keepalive_timeout=KEEPALIVE_S,
+        max_line_size=LINE_BYTES_MAX,
+        max_field_size=LINE_BYTES_MAX,
+        shutdown_timeout=SHUTDOWN_S,
+        auto_decompress=False,  # little may become much (bad input 45)
+    )
+    await runner.setup()
+    try:
+        await _Site(runner, host, port, connections_max, certificates).start()
+    except (OSError, OverflowError, UnicodeError) as error:
+        await runner.cleanup()
+        raise UsageError(_refusal(host, port, error)) from error
+    return runner
+
+
+async def stop(runner: web.AppRunner) -> None:
+    """Stop listening and close all connections."""
+    await runner.cleanup()
+
+
+def _refusal(host: str, port: int, error: Exception) -> str:
+    address = format_address(host, port)
+    if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:
+        return f"the HTTP address {address} is already in use; stop what listens there or choose another one"
+    reason = str(error)
+    if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
+        reason = os.strerror(error.errno)
+    return f"can't listen for HTTP on {address}: {reason}"
+
+
+async def _live(request: web.Request) -> web.Response:
+    return web.Response(text="ok")
+
+
+async def _ready(request: web.Request) -> web.Response:
+    reason = request.app[_READY]()
+    return web.Response(text="ready") if reason is None else web.Response(text=reason, status=503)
+
+
+async def _backup(request: web.Request) -> web.StreamResponse:
+    if "Origin" in request.headers:
+        # Browsers say where a POST comes from. A web page must not get at the data by way of its visitor.
+        return web.Response(text="backups are not given to browsers", status=403)
+    access = request.app[_ACCESS]
+    refuse = await access.log_in(request, BACKUP)
+    if (refusal := refuse()) is not None:
+        return refuse_caller(refusal)
+    if not access.knows(request):
+        reason = "backups go beyond this machine only to those who show a certificate (--tls-cert, --tls-ca)"
+        return web.Response(text=reason, status=403)
+    return await _send(request, request.app[_BACKUPS].stream(), refuse, {})
+
+
+async def _download(request: web.Request) -> web.StreamResponse:
+    """Give a backup to a user of the dashboard."""
+    refuse = request.app[_CONSOLE].judge_download(request, BACKUP)
+    if isinstance(refuse, web.Response):
+        return refuse
+    name = time.strftime("balsadb-%Y%m%dT%H%M%SZ.balsa", time.gmtime())
+    headers = {"Content-Disposition": f'attachment; filename="{name}"', **_FIGURES_HEADERS}
+    return await _send(request, request.app[_BACKUPS].file(), refuse, headers)
+
+
+async def _send(
+    request: web.Request,
+    stream: AsyncGenerator[bytes, None],
+    refuse: Callable[[], Refusal | None],
+    headers: Mapping[str, str],
+) -> web.StreamResponse:
+    """Send a backup; `refuse` tells at any moment why the sender may not have it, or None."""
+    try:
+        try:
+            piece = await anext(stream)
+        except Unavailable as error:
+            return web.Response(text=str(error), status=503)
+        if (refusal := refuse()) is not None:  # a state may take a minute to be written
+            return refuse_caller(refusal)
+        response = web.StreamResponse(headers={"Content-Type": "application/octet-stream", **headers})
+        await response.prepare(request)
+        try:
+            await _write(response, piece)
+            async for piece in stream:
+                if refuse() is not None:
+                    raise Unavailable("the right to it was taken away")
+                await _write(response, piece)
+            await response.write_eof()
+        except (Unavailable, OSError, TimeoutError):
+            # Half of a state is none: the client sees that the answer has no end.
+            if request.transport is not None:
+                request.transport.abort()
+        return response
+    finally:
+        await stream.aclose()
+
+
+async def _metrics(request: web.Request) -> web.Response:
+    headers = {**_FIGURES_HEADERS, "Content-Type": CONTENT_TYPE}
+    return web.Response(body=request.app[_METRICS].text(), headers=headers)
+
+
+async def _status(request: web.Request) -> web.Response:
+    body = msgspec.json.encode(request.app[_INTROSPECTION].status())
+    headers = {**_FIGURES_HEADERS, "Content-Type": "application/json"}
+    return web.Response(body=msgspec.json.format(body, indent=2) + b"\n", headers=headers)
+
+
+async def _dashboard(request: web.Request) -> web.Response:
+    body, headers = request.app[_PAGE].files[request.path]
+    return web.Response(body=body, headers=headers)
+
+
+async def _no_session(request: web.Request) -> web.Response:
+    return web.json_response({"problem": "this dashboard takes no commands"})
+
+
+async def _follow(request: web.Request) -> web.StreamResponse:
+    return await request.app[_EVENTS].follow(request)
+
+
+async def _write(response: web.StreamResponse, piece: bytes) -> None:
+    async with asyncio.timeout(STALLED_S):
+        await response.write(piece)
+
+
+async def _not_found(request: web.Request) -> web.Response:
+    return web.Response(text="not found", status=404)

@@ -1,0 +1,554 @@
+"""A whole server: opens the data directory, wires the parts, listens, and stops cleanly.
+
+async with Node(config):
+    await stop.wait()
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import shutil
+import ssl
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from types import TracebackType
+from typing import Self
+
+from balsadb.errors import UsageError
+from balsadb.raft.node import Role
+from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.server.auth import protection
+from balsadb.server.auth.accounts import Accounts
+from balsadb.server.auth.logins import Logins
+from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
+from balsadb.server.backup.taking import Backups
+from balsadb.server.clients.commands.sentinel import MasterWatch
+from balsadb.server.clients.commands.view import NodeStatus
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.settings import Settings
+from balsadb.server.clients.net.listener import Listener
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.config import AUTO, ServeConfig
+from balsadb.server.http import default_address
+from balsadb.server.peers import joining
+from balsadb.server.peers.addresses import AddressBook
+from balsadb.server.peers.admission import Admission
+from balsadb.server.peers.calls import Calls
+from balsadb.server.peers.connections import STRANGERS_MAX, Peers
+from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
+from balsadb.server.peers.trust import PeerTrust, Secrets
+from balsadb.server.runtime import descriptors
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.clock import Clock
+from balsadb.server.runtime.data import NodeData
+from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.memory import collect_in_small_steps, leaves_garbage
+from balsadb.server.runtime.native_disk import fastest_disk
+from balsadb.server.status.introspection import Introspection, Parts
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.telemetry.incidents import Incidents
+from balsadb.server.tls.certificates import Certificates, Files
+from balsadb.storage.state.transfer import Incoming, Outgoing
+from balsadb.util.address import parse_address
+from balsadb.util.password_file import read_password_file
+from balsadb.version import __version__
+
+HTTP_CONNECTIONS_MAX = 32
+"""HTTP connections at once; past it the oldest one is closed."""
+MEMBERS_EXPECTED = 8
+"""Other servers for whose connections there is room, even if the cluster began smaller."""
+DRAIN_SECONDS_MAX = 2.0
+"""How long a stopping node waits for requests that are under way."""
+
+
+class Node:
+    """One BalsaDB server inside the running event loop."""
+
+    def __init__(self, config: ServeConfig) -> None:
+        self.config = config
+        self.settings = Settings()
+        """Settings of Redis that are kept for CONFIG GET."""
+        self.http_address: str | None = None
+        """Where its HTTP port is, once that is open."""
+        self._clock = Clock()
+        self.incidents = Incidents(self._clock.monotonic_ms)
+        """Commands that have raised, and states that differed."""
+        self._last_leader: NodeId = NO_NODE
+        self._master_names = tuple(name.encode() for name in config.master_names)
+        self._master_watch = MasterWatch()
+        self._found: joining.Found | None = None
+        """The cluster that this node is about to join, at its first start."""
+        self._told_removed = False
+        self.certificates: Certificates | None = None
+        self.trust = PeerTrust()
+        self._book = AddressBook(config.id, config.dial)
+        self._stack = contextlib.AsyncExitStack()
+
+    # ------------------------------------------------------------------- start
+
+    async def __aenter__(self) -> Self:
+        """Open the data directory and start to serve.
+
+        Raises DataError when the directory can't be trusted, UsageError when it does not fit the
+        configuration or an address is taken.
+        """
+        async with contextlib.AsyncExitStack() as stack:
+            await self._start(stack)
+            self._stack = stack.pop_all()
+        return self
+
+    async def _start(self, stack: contextlib.AsyncExitStack) -> None:
+        config = self.config
+        event_log.begin(config.id, config.log_format)
+        loop = asyncio.get_running_loop()
+        self._started_ms = self._clock.monotonic_ms()
+        protection.check(config)
+        # Strangers and HTTP twice: with TLS as many again may be on their way in.
+        others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + STRANGERS_MAX + HTTP_CONNECTIONS_MAX)
+        clients_max = descriptors.clients_max(others, config.max_clients)
+        self.certificates, self.trust = make_certificates(config), make_trust(config)
+        self._logins = await self._make_logins(stack)
+        self._data = data = NodeData(config, stack)
+        members = data.find_members() or await self._find_cluster()
+        self.replica = data.make_replica(*members, self._clock.wall_ms())
+        beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"
+        digest = hashlib.sha256(beginning.encode()).digest()[:16]
+        self._admission = Admission(self.replica, data.directory, digest, config.peer_address)
+        self._logins.accounts.serve(self.replica, self._admission)
+        self._make_driver(stack)
+        self._registry = ClientRegistry(
+            self._driver,
+            self,
+            self._clock,
+            clients_max,
+            config.max_clients_per_address,
+            config.client_idle_ms,
+            self._logins,
+        )
+        self._listener = Listener(self._registry, self.certificates)
+        self._update_addresses()
+        self._watch(stack, await self._make_peers())
+        await self._serve(stack)
+        self._ask_in(stack)
+        self._tell_start()
+        collect_in_small_steps(fully=leaves_garbage(loop))
+
+    def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
+        """Put together what runs the replica and writes its log and its checkpoints."""
+        config, data, loop = self.config, self._data, asyncio.get_running_loop()
+        self._driver = Driver(self.replica, data.wal, self._clock, loop, fastest_disk())
+        self._driver.on_configuration = self._configuration_changed
+        self._admission.configuration_changed()
+        self._checkpoints = CheckpointWriter(
+            self.replica,
+            data.wal,
+            data.store,
+            config.snapshot_log_bytes // 2,
+            loop,
+            self._driver.wake,
+        )
+        stack.push_async_callback(self._close_state)
+        self._driver.on_checkpoints = self._checkpoints.add
+        self._driver.on_rolled_back = self._checkpoints.begin_anew
+        self._driver.on_incidents = self.incidents.take
+        self._driver.on_wait = self._checkpoints.pause
+        self._driver.on_collect = self._checkpoints.collect
+
+    async def _make_peers(self) -> SnapshotReceiver:
+        """Put together what talks to the other nodes."""
+        data, loop = self._data, asyncio.get_running_loop()
+        receiver = SnapshotReceiver(
+            self._driver,
+            self._checkpoints,
+            data.states,
+            partial(Incoming, data.files, data.directory.group_path),
+        )
+        self._peers = Peers(self._driver, self._admission, self._book, receiver, self.trust)
+        outgoing = f"{data.directory.group_path}/outgoing"
+        # A killed process leaves its copies behind, and they keep the space of files that are long gone.
+        await asyncio.to_thread(shutil.rmtree, outgoing, True)
+        self._calls = Calls(self._admission, self._book.known, self.trust)
+        self._sender = SnapshotSender(
+            self._driver,
+            self._checkpoints,
+            self._book.known,
+            self._calls.call,
+            lambda store, index: Outgoing.make(store, f"{outgoing}/{index}"),
+            loop,
+        )
+        self._driver.on_snapshot = self._sender.send
+        return receiver
+
+    async def _serve(self, stack: contextlib.AsyncExitStack) -> None:
+        """Start the driver, and open the ports."""
+        config, data = self.config, self._data
+        self._driver.start()
+        stack.push_async_callback(self._driver.stop)
+        await _listening(self._peers.start, config.peer_listen, "--peer-listen")
+        stack.push_async_callback(self._peers.stop)
+        stack.push_async_callback(self._sender.stop)
+        await _listening(self._listener.start, config.listen, "--listen")
+        stack.callback(self._listener.close)
+        stack.push_async_callback(self._drain)
+        backups = Backups(self._driver, self._checkpoints, f"{data.directory.group_path}/outgoing/backup")
+        if config.http_listen == AUTO:
+            await self._start_http_anywhere(stack, backups)
+        elif config.http_listen is not None:
+            await self._start_http(stack, config.http_listen, backups)
+        if config.backup_dir is not None:
+            self._schedule_backups(stack, config.backup_dir, backups)
+
+    async def _make_logins(self, stack: contextlib.AsyncExitStack) -> Logins:
+        """Read the password, so that a bad file is found before anything is opened."""
+        file = self.config.password_file
+        password = None if file is None else read_password_file(file, caution=event_log.caution)
+        logins = Logins(await asyncio.to_thread(Accounts, password))
+        stack.callback(logins.close)
+        return logins
+
+    def _tell_start(self) -> None:
+        config, log = self.config, self.replica.node.log
+        event_log.say(
+            "started",
+            version=__version__,
+            boot=self.replica.boot,
+            listen=config.listen,
+            peer_listen=config.peer_listen,
+            http_listen=self.http_address,
+            advertise=config.advertise,
+            data_dir=config.data_dir,
+            cluster_id=self._data.directory.meta.cluster_id.hex() or None,
+            term=self.replica.node.term,
+            first_index=log.base_index + 1,
+            last_index=log.last_index,
+            snapshot_index=self.replica.snapshot_index,
+        )
+
+    def _watch(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
+        self._introspection = Introspection(
+            Parts(
+                self,
+                self._driver,
+                self.replica,
+                self._data.wal,
+                self._checkpoints,
+                self._listener,
+                self._registry,
+                self._peers,
+                self._sender,
+                receiver,
+                self._clock,
+                self._book.known,
+                self.incidents,
+            )
+        )
+        self._introspection.leadership.on_leader = self._tell_master
+        self._introspection.start()
+        stack.callback(self._introspection.stop)
+
+    def _tell_master(self) -> None:
+        self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
+
+    async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
+        """Ask a member for the others, since there is nothing here that names them."""
+        config = self.config
+        if config.join is None:
+            raise UsageError("this node does not know where its cluster is; start it with --join once more")
+        self._found = await joining.find(config.join, config.id, config.password_file, self._calling)
+        return self._found.configuration, self._found.ever
+
+    def _ask_in(self, stack: contextlib.AsyncExitStack) -> None:
+        """Ask to be added to the cluster that was found, unless this node is a member already."""
+        found = self._found
+        if found is None or found.known:
+            return
+        assert self.config.join is not None
+        servers = list(dict.fromkeys([self.config.join, *found.servers]))
+        config = self.config
+        asking = joining.ask_in(
+            self.replica,
+            servers,
+            config.peer_address,
+            config.advertise,
+            self._calls.introduce,
+            config.password_file,
+            self._calling,
+        )
+        task = asyncio.get_running_loop().create_task(asking, name="join")
+        stack.callback(task.cancel)
+
+    @property
+    def _calling(self) -> ssl.SSLContext | None:
+        """How this node talks to the client ports of others."""
+        return None if self.certificates is None else self.certificates.calling
+
+    def reload(self) -> None:
+        """Take up what there is of certificates, keys and secrets as their files are now, changed or not."""
+        self.trust.reload()
+        if self.certificates is not None:
+            self.certificates.reload()
+
+    def _update_addresses(self) -> None:
+        replica = self.replica
+        for configuration in (replica.configuration, replica.node.configuration):
+            self._book.learn(configuration)
+        self._book.forget(replica.node.gone)
+
+    def _configuration_changed(self) -> None:
+        self._admission.configuration_changed()
+        self._update_addresses()
+        self._peers.follow(alone=self.replica.removed)
+        if self.replica.removed and not self._told_removed:
+            self._told_removed = True
+            sentence = (
+                "this node was removed from its cluster, refuses all requests, and can be stopped for good"
+            )
+            event_log.say("removed", "warning", message=sentence)
+
+    async def _close_state(self) -> None:
+        await self._checkpoints.stop()
+        await asyncio.to_thread(self._checkpoints.store.close)  # it writes out what it has in memory
+
+    def _schedule_backups(self, stack: contextlib.AsyncExitStack, directory: str, backups: Backups) -> None:
+        schedule = BackupSchedule(
+            backups,
+            self._clock,
+            self.status,
+            self._ask_for_backups,
+            directory,
+            self.config.backup_every_ms,
+            self.config.backup_keep,
+        )
+        self._introspection.backup_schedule = schedule
+        task = asyncio.get_running_loop().create_task(schedule.run(), name="backups")
+        stack.push_async_callback(_end, task)
+
+    async def _ask_for_backups(self) -> Sequence[Report]:
+        """Return what the other members say of their backups, without those that make none or don't say."""
+        members = [
+            member.client_address
+            for member in self.replica.configuration.members
+            if member.id != self.config.id and member.client_address
+        ]
+        questions = [
+            joining.ask(address, [b"RAFT", b"STATUS"], self.config.password_file, self._calling)
+            for address in members
+        ]
+        answers = await asyncio.gather(*questions, return_exceptions=True)
+        return [report for answer in answers if (report := read_report(answer)) is not None]
+
+    async def _start_http_anywhere(self, stack: contextlib.AsyncExitStack, backups: Backups) -> None:
+        """Open the HTTP port at the first address that can be had; without one the node serves, too."""
+        for address in default_address.candidates(self.config, self.replica.configuration.members):
+            with contextlib.suppress(UsageError):
+                await self._start_http(stack, address, backups)
+                return
+        event_log.caution("there is no HTTP port for backups and monitoring; give --http-listen HOST:PORT")
+
+    async def _start_http(self, stack: contextlib.AsyncExitStack, address: str, backups: Backups) -> None:
+        # aiohttp takes 200 ms to import, so only where it is used.
+        from balsadb.server.http import server as http
+        from balsadb.server.http.access import Access
+        from balsadb.server.http.console import Console
+
+        host, port = parse_address(address)
+        exposed = protection.is_exposed(address)
+        access = Access(
+            self._logins,
+            is_open=not exposed or (self.config.insecure and not protection.knows_clients(self.config)),
+            needs_certificate=self.config.client_certificates == "yes",
+        )
+        console = None
+        if self.config.dashboard_commands != "no":
+            names = {parse_address(one)[0] for one in (address, self.config.advertise)}
+            reads_only = self.config.dashboard_commands == "read-only"
+            console = Console(self._registry, access, names, reads_only=reads_only)
+        app = http.create_app(self.unready, backups, self._introspection, access, console)
+        # Figures need no certificate, but only at a port that an operator has named.
+        asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
+        certificates = make_certificates(self.config, asked) if exposed else None
+        runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
+        stack.push_async_callback(http.stop, runner)
+        self.http_address = address
+
+    # -------------------------------------------------------------------- stop
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Answer what is under way, then close everything in the reverse order of the start."""
+        await self._stack.aclose()
+
+    async def _drain(self) -> None:
+        self._introspection.stopping = True
+        self._listener.stop_accepting()
+        deadline = self._clock.monotonic_ms() + int(DRAIN_SECONDS_MAX * 1000)
+        if self.replica.transfer() != NO_NODE:
+            self._driver.wake()
+            while self.replica.node.role is Role.LEADER and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
+                await asyncio.sleep(TICK_SECONDS)
+        # Requests end in turns of the drive loop; nothing there signals the end of the last one.
+        while not self.replica.idle and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(TICK_SECONDS)
+        self._registry.finished(self.replica.stop())
+
+    # ------------------------------------------------------ NodeView for commands
+
+    def status(self) -> NodeStatus:
+        """Return the node's present state."""
+        raft, machine, replica = self.replica.node, self.replica.machine, self.replica
+        if raft.leader:
+            self._last_leader = raft.leader
+        return NodeStatus(
+            id=raft.id,
+            role=raft.role.value,
+            term=raft.term,
+            leader=raft.leader,
+            last_leader=self._last_leader,
+            configuration=replica.configuration,
+            client_address=self.config.advertise,
+            peer_address=self.config.peer_address,
+            http_address=self.http_address or "",
+            master_names=self._master_names,
+            matched=raft.matches(),
+            commit_index=raft.commit_index,
+            applied_index=machine.applied_index,
+            first_index=raft.first_index,
+            last_index=raft.last_index,
+            last_term=raft.log.last_term,
+            durable_index=raft.durable_index,
+            cluster_id=replica.configuration.cluster_id.hex(),
+            connected=self._peers.connected,
+            loading=replica.loading,
+            ready=(unready := self.unready()) is None,
+            unready=unready,
+            admitted=raft.eligible,
+            snapshot_index=self.replica.snapshot_index,
+            keys=machine.keys_about,
+            programs=machine.programs,
+            keys_by_database=machine.keys_by_database,
+            keys_by_type=machine.keys_by_type,
+            log_time_ms=machine.log_time_ms,
+            alarms=machine.alarms,
+            copies=self._admission.copies.found(self._clock.monotonic_ms()),
+            uptime_ms=self._clock.monotonic_ms() - self._started_ms,
+            boot=replica.boot,
+            stale_ms=replica.stale_ms(self._clock.monotonic_ms()),
+            stale_limit_ms=replica.options.stale_read_ms,
+            connections_received=self._registry.connections_received,
+            commands_processed=self._registry.scheduler.commands_processed,
+        )
+
+    def figures(self) -> Mapping[str, int | str | tuple[int, ...]]:
+        """Return how fast, how large and how full the node is."""
+        return self._introspection.figures()
+
+    def memory(self) -> Mapping[str, int]:
+        """Return for what the node uses its memory."""
+        return self._introspection.memory()
+
+    def tallies(self) -> Mapping[str, int]:
+        """Return figures that INFO shows."""
+        return self._introspection.tallies()
+
+    def silent_ms(self) -> Mapping[NodeId, int | None]:
+        """Return for how long each other member was not known to be there."""
+        return self._introspection.silent_ms()
+
+    def clients(self) -> Sequence[ClientState]:
+        """Return the open client connections, oldest first."""
+        return self._registry.clients()
+
+    @property
+    def registry(self) -> ClientRegistry:
+        """All client connections."""
+        return self._registry
+
+    @property
+    def events(self) -> int:
+        """Classes of keyspace events that clients want to hear of."""
+        return self.replica.machine.events
+
+    @property
+    def waited_keys(self) -> tuple[int, int]:
+        """For how many keys commands wait, and for how many of them one does that needs it to stay."""
+        return self.replica.waited_keys
+
+    @property
+    def waiting(self) -> int:
+        """Commands that wait until a key has something for them."""
+        return self.replica.waiting
+
+    def take_snapshot(self) -> None:
+        """Make a durable checkpoint soon."""
+        self.replica.take_snapshot()
+        self._driver.wake()
+
+    def keys(self) -> Iterable[bytes]:
+        """Iterate over the keys of the applied state."""
+        return self.replica.machine.keys()
+
+    def wall_ms(self) -> int:
+        """Return the wall clock in milliseconds since the Unix epoch."""
+        return self._clock.wall_ms()
+
+    def wall_us(self) -> int:
+        """Return the wall clock in microseconds since the Unix epoch."""
+        return self._clock.wall_us()
+
+    def unready(self) -> str | None:
+        """Say why this node can't serve now, or None when it can."""
+        if self.replica.removed:
+            return "this node was removed from the cluster"
+        if self.replica.gate.diverged:
+            return "this node has diverged from the majority and takes a snapshot"
+        if self.replica.repair.refusal is not None and (fault := self.replica.gate.fault) is not None:
+            return f"log entry {fault.index} has failed on this node"
+        if self.replica.loading:
+            return "the log is being replayed"
+        if self.config.id not in self.replica.configuration.everyone():
+            return "this node is not a member of the cluster yet"
+        if not self.replica.node.eligible and not self.replica.node.leader:
+            return "waiting to meet all initial members once"
+        if not self.replica.node.leader:
+            return "no leader is known"
+        stale_ms = self.replica.stale_ms(self._clock.monotonic_ms())
+        if stale_ms is None or stale_ms > self.replica.options.stale_read_ms:
+            return "this node is behind the others and catches up"
+        return None
+
+
+def make_certificates(config: ServeConfig, client_certificates: str | None = None) -> Certificates | None:
+    """Read what clients are shown and asked for; None without TLS. Raises UsageError."""
+    if config.tls_cert is None or config.tls_key is None:
+        return None
+    files = Files(config.tls_cert, config.tls_key, config.tls_ca)
+    host, _ = parse_address(config.advertise)
+    return Certificates.of_clients(files, client_certificates or config.client_certificates, host)
+
+
+def make_trust(config: ServeConfig) -> PeerTrust:
+    """Read what other servers are shown and asked for. Raises UsageError."""
+    certificates = secrets = None
+    if config.peer_tls_cert is not None and config.peer_tls_key is not None:
+        files = Files(config.peer_tls_cert, config.peer_tls_key, config.peer_tls_ca, "--peer-tls")
+        certificates = Certificates.of_peers(files, config.id)
+    if config.peer_secret_file is not None:
+        secrets = Secrets(config.peer_secret_file)
+    return PeerTrust(certificates, secrets)
+
+
+async def _end(task: asyncio.Task[None]) -> None:
+    task.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await task
+
+
+async def _listening(start: object, address: str, flag: str) -> None:
+    host, port = parse_address(address)
+    try:
+        await start(host, port)  # type: ignore[operator]
+    except OSError as error:
+        raise UsageError(f"{flag} {address}: {error.strerror or error}") from None

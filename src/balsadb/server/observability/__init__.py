@@ -1,1 +1,0 @@
-"""What a node tells about itself: events, metrics, /status, the dashboard."""

@@ -1,0 +1,85 @@
+"""The process of a server: its event loop, its signals, and what it needs of the system."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+from typing import Any
+
+from balsadb.errors import UsageError
+from balsadb.server.config import AUTO, ServeConfig
+from balsadb.server.http.aiohttp_import import import_for_serving
+from balsadb.server.node import Node
+from balsadb.server.peers import names
+from balsadb.server.runtime import descriptors
+from balsadb.server.runtime.watchdog import Watchdog
+from balsadb.server.telemetry.event_log import event_log, forward_logging
+
+
+async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
+    stop = asyncio.Event()
+    told: list[str] = []
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(_tell_unexpected)
+    forward_logging()
+
+    starting = asyncio.current_task()
+
+    def ask_to_stop(number: signal.Signals) -> None:
+        nonlocal starting
+        told.append(number.name)
+        stop.set()
+        if starting is not None:  # it may wait for a name or for a cluster that is not there
+            starting.cancel()
+            starting = None
+
+    def on_signal(number: int, frame: object) -> None:
+        # Not a handler of the loop's: Python runs this one also when the loop hangs.
+        watchdog.stopping()
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(ask_to_stop, signal.Signals(number))
+
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, on_signal)
+    node = Node(config)
+    loop.add_signal_handler(signal.SIGHUP, node.reload)
+    try:
+        for flag in ("--listen", "--peer-listen", "--http-listen"):
+            if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
+                await names.wait_for_own(flag, address)
+        async with node:
+            starting = None
+            watchdog.watch(node.replica)
+            await stop.wait()
+            event_log.say("stopping", signal=told[0])
+    except asyncio.CancelledError:
+        if not told:
+            raise
+    finally:
+        watchdog.finish()
+    event_log.say("stopped", status=0)
+
+
+def _tell_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log an error that no caller waited for; what it was about goes on, or was closed by the loop."""
+    event_log.unexpected(str(context.get("message")), context.get("exception"))
+
+
+def run(config: ServeConfig) -> None:
+    """Run a server until SIGTERM or SIGINT. Raises what `Node.__aenter__` raises."""
+    if not __debug__:
+        raise UsageError("BalsaDB does not run under python -O: its assertions are part of its safety")
+    if os.name == "nt":
+        raise UsageError("BalsaDB servers run on Linux and macOS; Windows has no way to sync a file range")
+    descriptors.raise_limit(config.max_clients)
+    if config.http_listen is not None:
+        import_for_serving()
+    try:
+        import uvloop
+
+        runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
+    except ImportError:  # no wheel for this platform
+        runner = asyncio.Runner()
+    with runner:
+        runner.run(_serve(config, Watchdog(config.watchdog_ms / 1000)))

@@ -1,1 +1,0 @@
-"""Certificates, passwords and users."""

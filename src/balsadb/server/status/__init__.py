@@ -1,0 +1,1 @@
+"""Collects what a node reports in /status, /metrics and the dashboard."""

@@ -1,0 +1,273 @@
+"""All that a node knows about itself, for /metrics, /status and the dashboard.
+
+Nothing here is on the way of a request. What is measured while the node works stands in `telemetry.py`; the
+rest is read from the parts themselves when it is asked for.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from balsadb.raft.types import Configuration, Millis, NodeId
+from balsadb.replica.replica import Replica
+from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
+from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swapped_bytes
+from balsadb.server.clients.commands.view import NodeStatus, NodeView
+from balsadb.server.clients.net.listener import Listener
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.clients.services.subscriptions import Kind
+from balsadb.server.peers.connections import Peers
+from balsadb.server.peers.reach import Reach
+from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.clock import Clock
+from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.status.fault_facts import fault_facts
+from balsadb.server.status.history import History
+from balsadb.server.telemetry.change_reporter import ChangeReporter
+from balsadb.server.telemetry.counters import Stages
+from balsadb.server.telemetry.incidents import Incidents
+from balsadb.server.telemetry.latency import SYNC
+from balsadb.server.telemetry.leadership import Leadership
+from balsadb.storage.wal.log import Wal
+from balsadb.version import __version__, is_compiled
+
+if TYPE_CHECKING:
+    from balsadb.server.backup.schedule import BackupSchedule
+
+RECENT_CHANGES_MS: Final = 600_000
+"""Changes of the leader in this time count as recent."""
+ROCKSDB_MEMORY: Final = {
+    "cur-size-all-mem-tables": "rocksdb.memtables",
+    "block-cache-usage": "rocksdb.block-cache",
+    "estimate-table-readers-mem": "rocksdb.table-readers",
+}
+"""Properties of RocksDB that say how much memory it uses."""
+SAMPLE_SECONDS: Final = 1.0
+"""How often the curves of the dashboard get a point."""
+_COMPILED: Final = int(is_compiled())
+
+
+class Parts(NamedTuple):
+    """The parts of a node that are looked into."""
+
+    view: NodeView
+    driver: Driver
+    replica: Replica
+    wal: Wal
+    checkpoints: CheckpointWriter
+    listener: Listener
+    registry: ClientRegistry
+    peers: Peers
+    sender: SnapshotSender
+    receiver: SnapshotReceiver
+    clock: Clock
+    addresses: Mapping[NodeId, tuple[str, int]]
+    """Where the other members are."""
+    incidents: Incidents
+
+
+class Introspection:
+    """Looks into one node."""
+
+    def __init__(self, parts: Parts) -> None:
+        """Begin to measure."""
+        self.parts = parts
+        core = parts.replica.node.core
+        self._log = parts.replica.node.log
+        self.stages = Stages(self._log.last_index)
+        self.leadership = Leadership(core, self._connected, parts.clock.wall_ms, self._why_handing_over)
+        self.backup_schedule: BackupSchedule | None = None
+        """Set when this node makes backups by itself."""
+        self.stopping = False
+        """True once the node drains: then that is why it hands over."""
+        self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
+        self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
+        self.history = History(
+            lambda: parts.registry.scheduler.commands_processed,
+            {"commit": self.stages.commit, "sync": self.stages.sync, "turn": self.stages.turn},
+        )
+        self._sampling = Periodic("taking a sample", SAMPLE_SECONDS, self._sample)
+        parts.driver.on_measure = self._turn_ended
+        parts.driver.on_synced = self._synced
+
+    def start(self) -> None:
+        """Begin to take samples."""
+        self._sampling.start()
+
+    def stop(self) -> None:
+        """Take no more samples."""
+        self._sampling.stop()
+
+    def _connected(self) -> frozenset[int]:
+        return self.parts.peers.connected
+
+    def _turn_ended(self, began: float) -> None:
+        self.stages.turn_ended(began, self._log)
+        self.leadership.look()
+        self._change_reporter.look()
+
+    def _synced(self, seconds: float) -> None:
+        self.stages.sync.add(seconds)
+        self.parts.registry.slow_log.latency.add(SYNC, seconds)
+
+    def _why_handing_over(self) -> str:
+        if self.stopping:
+            return "it stops"
+        seconds = self.parts.driver.write_seconds
+        if seconds * 1000 >= self.parts.replica.options.slow_write_ms:
+            return f"its disk is slow, a write to the log takes {seconds:.1f} s"
+        return ""
+
+    def _sample(self) -> None:
+        now_ms = self.parts.clock.monotonic_ms()
+        self.history.take(now_ms, self.parts.clock.wall_ms())
+        self.reach.look(now_ms)
+
+    # ---------------------------------------------------------------- answers
+
+    def silent_ms(self) -> dict[int, Millis | None]:
+        """Return for how long each other member was not known to be there; see `reach.py`."""
+        return self.reach.silent_ms(self.parts.clock.monotonic_ms())
+
+    def figures(self) -> Facts:
+        """Return what RAFT STATUS shows behind the facts of consensus."""
+        fault = self.parts.incidents.last_fault
+        return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
+
+    def _open_figures(self) -> Facts:
+        """Return those that /status shows too, which needs no log-in."""
+        parts, history = self.parts, self.history
+        volume = os.statvfs(parts.checkpoints.store.path)
+        size = "live-sst-files-size"
+        times = {
+            f"{stage}_p{percent}_us": history.recent_us(stage, percent / 100)
+            for stage, percent in (("commit", 50), ("commit", 99), ("sync", 50), ("sync", 99), ("turn", 99))
+        }
+        return {
+            "version": __version__,
+            "compiled": _COMPILED,
+            "time_ms": parts.clock.wall_ms(),
+            "unready": parts.view.status().unready or "",
+            **times,
+            "recent_leader_changes": self.leadership.recent(parts.clock.wall_ms() - RECENT_CHANGES_MS),
+            "commands": parts.registry.scheduler.commands_processed,
+            "connections": len(parts.registry.clients()),
+            "sessions": len(parts.replica.machine.sessions),
+            "log_bytes": parts.wal.bytes,
+            "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
+            "memory_bytes": resident_bytes(),
+            "disk_bytes": volume.f_frsize * volume.f_blocks,
+            "disk_free_bytes": volume.f_frsize * volume.f_bavail,
+            **self._backups(),
+            **fault_facts(parts.replica, parts.incidents),
+        }
+
+    def _backups(self) -> dict[str, int | str]:
+        schedule = self.backup_schedule
+        if schedule is None:
+            return {
+                "backups": "",
+                "backup_problem": "",
+                "backup_retention": "",
+                "backup_age_ms": -1,
+                "cluster_backup_age_ms": -1,
+                "backup_age_limit_ms": 0,
+            }
+        return {
+            "backups": "working" if schedule.busy else "on",
+            "backup_problem": schedule.problem,
+            "backup_retention": schedule.retention,
+            "backup_age_ms": schedule.age_ms,
+            "cluster_backup_age_ms": schedule.cluster_age_ms,
+            "backup_age_limit_ms": schedule.age_limit_ms,
+        }
+
+    def memory(self) -> dict[str, int]:
+        """Return for what memory is used, by the names of MEMORY STATS, which are Redis' own where it has
+        one."""
+        parts = self.parts
+        properties = parts.checkpoints.store.properties([*ROCKSDB_MEMORY])
+        resident, store = resident_bytes(), parts.replica.machine.store
+        return {
+            "peak.allocated": max(peak_bytes(), resident),
+            "total.allocated": resident,
+            "swapped": swapped_bytes(),
+            "clients.normal": parts.registry.buffers.total_bytes,
+            "requests": parts.replica.requests.held_bytes,
+            "records.changed": parts.replica.machine.changed_bytes,
+            "records.cached": store.cached_bytes,
+            **{shown: properties.get(name, 0) for name, shown in ROCKSDB_MEMORY.items()},
+            "keys.count": parts.replica.machine.keys_about,
+        }
+
+    def tallies(self) -> dict[str, int]:
+        """Return what INFO shows beside the node's status, by its names."""
+        parts, samples = self.parts, self.history.samples
+        subscriptions, observed = parts.registry.subscriptions, parts.replica.machine.observed
+        return {
+            "maxclients": parts.registry.clients_max,
+            "mem_clients_normal": parts.registry.buffers.total_bytes,
+            "aof_current_size": parts.wal.bytes,
+            "instantaneous_ops_per_sec": round(samples[-1].commands_per_second) if samples else 0,
+            "rejected_connections": parts.registry.connections_refused,
+            "total_error_replies": sum(parts.registry.counts.codes.values()),
+            "expired_keys": observed.expired,
+            "keyspace_hits": observed.hits,
+            "keyspace_misses": observed.misses,
+            "pubsub_channels": subscriptions.count(Kind.CHANNEL),
+            "pubsub_patterns": subscriptions.count(Kind.PATTERN),
+            "pubsubshard_channels": subscriptions.count(Kind.SHARD),
+        }
+
+    def status(self) -> Facts:
+        """Return what /status shows: what RAFT STATUS answers first, and then what is only here."""
+        parts = self.parts
+        status = parts.view.status()
+        return {
+            **node_facts(status),
+            **self._open_figures(),
+            "keys_by_type": status.keys_by_type,
+            "members": self._members(status),
+            "change": change_facts(status.configuration),
+            "leader_changes": [change._asdict() for change in self.leadership.changes],
+            "transfers": [
+                {"to": node, "sent_bytes": sent, "total_bytes": total}
+                for node, (sent, total) in sorted(parts.sender.progress.items())
+            ],
+            "receiving": self._receiving(),
+            "queues": parts.replica.depths,
+        }
+
+    def _members(self, status: NodeStatus) -> list[Facts]:
+        silent = self.silent_ms()
+        members = []
+        for node in status.configuration.everyone():
+            facts = member_facts(status, node, silent.get(node))
+            # A new leader knows how far a follower is once it has heard it.
+            known = node == status.id or status.matched.get(node, 0) > 0
+            facts["matched_index"] = facts["matched_index"] if known else None
+            facts["lag"] = status.last_index - facts["matched_index"] if known else None
+            members.append(facts)
+        return members
+
+    def _receiving(self) -> dict[str, int] | None:
+        progress = self.parts.receiver.progress
+        return None if progress is None else {"received_bytes": progress[0], "total_bytes": progress[1]}
+
+
+def change_facts(configuration: Configuration) -> dict[str, Any] | None:
+    """Describe the change of the members that is under way; None when there is none."""
+    if not configuration.changing:
+        return None
+    joint = bool(configuration.outgoing)
+    adding = set(configuration.voters) - set(configuration.outgoing) if joint else configuration.promote
+    removing = set(configuration.outgoing) - set(configuration.voters) if joint else configuration.retire
+    return {
+        "adding": sorted(adding),
+        "removing": sorted(removing),
+        "step": "the voters are being changed" if joint else "the new nodes are catching up",
+    }

@@ -1,0 +1,1 @@
+"""The event log, and the counters that a node updates while it works."""

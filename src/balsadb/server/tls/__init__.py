@@ -1,0 +1,1 @@
+"""TLS of the listening ports: certificates, their reloading, and handshakes."""

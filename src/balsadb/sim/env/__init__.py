@@ -1,0 +1,1 @@
+"""What a simulated machine provides: time, network, disk and event loop."""

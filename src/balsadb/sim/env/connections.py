@@ -1,0 +1,274 @@
+"""Simulated TCP: connections that carry bytes in order, late, and in other pieces than they were written.
+
+What a broken link swallows is sent again until it comes through. A process that ends closes its connections.
+A machine that loses power says nothing: the other end learns of it when it sends something, or by a probe.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any, Protocol, cast
+
+from balsadb.raft.types import Index, NodeId
+from balsadb.server.peers.calls import PROBE_SECONDS
+from balsadb.server.peers.snapshots import Inbox, Line, SnapshotReceiver
+from balsadb.sim.env.network import Network
+from balsadb.sim.views import WorldView
+from balsadb.wire.frame import FrameDecoder
+from balsadb.wire.transfer import Installed, Transfer
+
+AGAIN_US = 200_000
+"""Time after which what was lost is sent again."""
+DIAL_SECONDS = 1.0
+"""The same for the first packet of a connection; twice as long each time."""
+DIAL_SECONDS_MAX = 4.0
+UNSENT_BYTES_MAX = 2_000
+"""A writer that waits for room does so from here on."""
+
+
+class Host(Protocol):
+    """What runs at one end: an event loop, or what has the same call."""
+
+    def call_soon(self, callback: Callable[..., object], *args: Any) -> object:
+        """Call back in a moment, if the process still lives."""
+        ...
+
+
+class End(asyncio.Transport):
+    """One end of a connection."""
+
+    def __init__(
+        self, connections: Connections, node: NodeId, host: Host, protocol: asyncio.Protocol
+    ) -> None:
+        super().__init__()
+        self.node = node
+        self.host = host
+        self.protocol = protocol
+        self.other: End
+        self._connections = connections
+        self._unsent: list[bytes] = []
+        self._full = False
+        """True while the writer is told to wait."""
+        self._carrying = False
+        self._reading = True
+        self._closing = False
+        self._lost = False
+        """True when its protocol knows of the end, or will never hear of anything."""
+
+    # ------------------------------------------------------------ asyncio's transport
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Send bytes."""
+        if self._closing:
+            return
+        self._unsent.append(bytes(data))
+        if not self._full and self.get_write_buffer_size() > UNSENT_BYTES_MAX:
+            self._full = True
+            self.protocol.pause_writing()
+        self._carry_later(self._connections.draw_delay())
+
+    def get_write_buffer_size(self) -> int:
+        """Return how much is not sent yet."""
+        return sum(map(len, self._unsent))
+
+    def pause_reading(self) -> None:
+        """Let what comes wait at the other end."""
+        self._reading = False
+
+    def resume_reading(self) -> None:
+        """Take it again."""
+        self._reading = True
+
+    def is_closing(self) -> bool:
+        """Tell whether nothing can be sent any more."""
+        return self._closing
+
+    def close(self) -> None:
+        """Send what was written, and end."""
+        if not self._closing:
+            self._closing = True
+            self._carry_later(self._connections.draw_delay())
+            self._lose()
+
+    def abort(self) -> None:
+        """End at once."""
+        self._unsent.clear()
+        self.close()
+
+    # ------------------------------------------------------------------- inside
+
+    def vanish(self) -> None:
+        """Be gone without a word, as when the machine loses power."""
+        self._unsent.clear()
+        self._closing = self._lost = True
+        self._connections.scheduler.after(PROBE_SECONDS * 1_000_000, self.other._probe)
+
+    def _probe(self) -> None:
+        """Ask whether the other end is there, as the kernel does on a silent connection."""
+        if not self._closing:
+            self._closing = True
+            self._carry_later(0)
+
+    def reset(self) -> None:
+        """End because the other end is gone, or the network in between."""
+        self._unsent.clear()
+        self._closing = True
+        self._lose()
+
+    def _lose(self) -> None:
+        if not self._lost:
+            self._lost = True
+            self._connections.forget(self)
+            self.host.call_soon(self.protocol.connection_lost, None)
+
+    def _carry_later(self, delay_us: int) -> None:
+        if not self._carrying:
+            self._carrying = True
+            self._connections.scheduler.after(delay_us, self._carry)
+
+    def _carry(self) -> None:
+        """Bring all that was written to the other end, if the link lets it through."""
+        self._carrying = False
+        other = self.other
+        if not (self._unsent or self._closing):
+            return
+        if not (other._reading and self._connections.network.passes(self.node, other.node)):
+            self._carry_later(AGAIN_US)
+            return
+        if other._lost:
+            self.reset()
+            return
+        data = b"".join(self._unsent)
+        self._unsent.clear()
+        if self._full:
+            self._full = False
+            self.host.call_soon(self.protocol.resume_writing)
+        if data:
+            other.host.call_soon(other.take, data)
+        if self._closing:
+            other.host.call_soon(other.reset)  # behind what was written before
+
+    def take(self, data: bytes) -> None:
+        """Give the protocol what has come, unless it has ended the connection meanwhile."""
+        if not self._closing:
+            self.protocol.data_received(data)
+
+
+class Connections:
+    """All connections of a run."""
+
+    def __init__(self, world: WorldView, rng: random.Random) -> None:
+        self.scheduler = world.scheduler
+        self._world = world
+        self._rng = rng
+        self._ends: dict[End, None] = {}
+
+    @property
+    def network(self) -> Network:
+        """What carries the packets."""
+        return self._world.network
+
+    def draw_delay(self) -> int:
+        """Return how long bytes are on their way."""
+        return self.network.draw_delay(self._rng)
+
+    def connect(
+        self,
+        here: tuple[NodeId, Host, asyncio.Protocol],
+        there: tuple[NodeId, Host, asyncio.Protocol],
+    ) -> End:
+        """Connect two protocols, each at a node and run by a host; returns the near end."""
+        near, far = End(self, *here), End(self, *there)
+        near.other, far.other = far, near
+        for end in (far, near):
+            self._ends[end] = None
+            end.host.call_soon(end.protocol.connection_made, end)
+        return near
+
+    async def open(
+        self, here: NodeId, there: NodeId, accept: Callable[[], tuple[Host, asyncio.Protocol] | None]
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Connect the running process to another one, as `asyncio.open_connection` does."""
+        loop, pause = asyncio.get_running_loop(), DIAL_SECONDS
+        await asyncio.sleep(self.draw_delay() / 1e6)
+        while not (self.network.passes(here, there) and self.network.passes(there, here)):
+            if pause > DIAL_SECONDS_MAX:
+                raise TimeoutError
+            await asyncio.sleep(pause)
+            pause *= 2
+        other = accept()
+        if other is None:
+            raise ConnectionRefusedError
+        reader = asyncio.StreamReader(loop=loop)
+        protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
+        end = self.connect((here, loop, protocol), (there, *other))
+        return reader, asyncio.StreamWriter(end, protocol, reader, loop)
+
+    @asynccontextmanager
+    async def call(
+        self, here: NodeId, there: NodeId, accept: Callable[[], tuple[Host, asyncio.Protocol] | None]
+    ) -> AsyncIterator[Line]:
+        """Connect a server to another one, as `server.peers.calls` does it."""
+        reader, writer = await self.open(here, there, accept)
+        try:
+            line = Line(reader, writer)
+            line.decoder.expect_transfer()
+            yield line
+        finally:
+            writer.close()
+
+    def reset(self, a: NodeId, b: NodeId) -> None:
+        """Break what there is between two nodes."""
+        for end in [end for end in self._ends if (end.node, end.other.node) in ((a, b), (b, a))]:
+            end.reset()
+
+    def ended(self, host: Host, *, silently: bool) -> None:
+        """End all connections of a process."""
+        for end in [end for end in self._ends if end.host is host]:
+            self.forget(end)
+            if silently:
+                end.vanish()
+            else:
+                end.close()
+
+    def forget(self, end: End) -> None:
+        """Note the end of one."""
+        self._ends.pop(end, None)
+
+
+class _WatchedInbox(Inbox):
+    acknowledges: Callable[[Index], None]
+
+    def _answer(self, frame: Transfer) -> None:
+        if isinstance(frame, Installed):
+            self.acknowledges(frame.index)
+        super()._answer(frame)
+
+
+class Door(asyncio.Protocol):
+    """Brings what another server sends to the receiver of states, as `server.peers.connections` does it."""
+
+    def __init__(self, receiver: SnapshotReceiver, acknowledges: Callable[[Index], None]) -> None:
+        """`acknowledges` is told of which index this server says that it has the state."""
+        self._receiver = receiver
+        self._acknowledges = acknowledges
+        self._decoder = FrameDecoder()
+        self._decoder.expect_transfer()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin."""
+        assert isinstance(transport, asyncio.Transport)
+        self._inbox = _WatchedInbox(self._receiver, transport)
+        self._inbox.acknowledges = self._acknowledges
+
+    def data_received(self, data: bytes) -> None:
+        """Take bytes."""
+        for frame in self._decoder.feed(data):
+            self._inbox.feed(cast(Transfer, frame))
+
+    def connection_lost(self, error: Exception | None) -> None:
+        """Note the end."""
+        self._inbox.lost()

@@ -1,0 +1,54 @@
+"""How a simulated process makes its log durable: by a thread, as `server.runtime.disk` does."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from balsadb.server.runtime.disk import Log
+from balsadb.server.runtime.failure import stop_process
+from balsadb.sim.env.loop import ProcessLoop
+from balsadb.storage.wal.log import WalWrite
+
+
+class SimulatedLogDisk:
+    """Does one write at a time; see `server.runtime.driver.Disk`."""
+
+    def __init__(
+        self,
+        wal: Log,
+        loop: ProcessLoop,
+        sync_us: Callable[[WalWrite], int],
+        done: Callable[[WalWrite], None],
+    ) -> None:
+        self._sync_us = sync_us
+        self._wal = wal
+        self._loop = loop
+        self._done = done
+        self.flying: WalWrite | None = None
+        """What is on its way to the disk."""
+
+    def start(self) -> None:
+        """Begin to take writes."""
+
+    def submit(self, write: WalWrite) -> None:
+        """Have a write done."""
+        assert self.flying is None, "a write is under way"
+        self.flying = write
+        self._loop.begin(self._sync_us(write), partial(self._wal.execute, write), self._ended)
+
+    def let_begin(self) -> None:
+        """Go on at once: a simulated thread needs no lock."""
+
+    async def stop(self) -> None:
+        """Do nothing: simulated processes are killed."""
+
+    def _ended(self, _: object, error: Exception | None) -> None:
+        try:
+            if error is not None:
+                raise error
+        except Exception as error:
+            stop_process(str(error))  # rule W4: a failure is final for this process
+        write, self.flying = self.flying, None
+        assert write is not None
+        self._done(write)

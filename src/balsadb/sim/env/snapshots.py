@@ -1,0 +1,132 @@
+"""Copies of states on simulated machines: one that is sent, and one that is received.
+
+What is left out is the file system. A copy has a few files here too, of which some are empty, and goes in
+pieces; a power loss damages what was not synced.
+"""
+
+from __future__ import annotations
+
+import random
+from itertools import pairwise
+
+import google_crc32c
+import msgspec
+
+from balsadb.errors import DataError, StorageError
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.sim.env.state import SimulatedState, SimulatedStore
+from balsadb.storage.state.transfer import Incoming, Outgoing
+from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, StateFile
+
+PIECES = (1, 2, 5)
+"""In how many pieces a file goes, at least."""
+
+
+class SimulatedOutgoing(Outgoing):
+    """A copy that is offered to followers."""
+
+    def __init__(self, store: SimulatedStore, rng: random.Random) -> None:
+        """Copy what was written so far. Raises StorageError."""
+        bookkeeping = store.bookkeeping
+        if bookkeeping is None:
+            raise StorageError("there is no state to be sent yet")
+        data = _encode(store.base)
+        cuts = [0, *sorted(rng.randint(0, len(data)) for _ in range(rng.choice((0, 1, 2)))), len(data)]
+        self._files = [data[first:end] for first, end in pairwise(cuts)]
+        self._piece = min(len(data) // rng.choice(PIECES) + 1, CHUNK_BYTES_MAX)
+        files = tuple(_describe(str(number), file) for number, file in enumerate(self._files))
+        super().__init__("outgoing", Offer(bookkeeping.index, bookkeeping.term, files))
+
+    def chunk(self, file: int, offset: int) -> Chunk:
+        """Read the piece of a file that begins at `offset`."""
+        assert self._files, "a copy was removed while a follower is being sent it"
+        return Chunk(file, offset, self._files[file][offset : offset + self._piece])
+
+    def remove(self) -> None:
+        """Forget it."""
+        self._files.clear()
+
+
+class Received:
+    """What has come of a state that was offered; it outlives the process."""
+
+    def __init__(self) -> None:
+        self.offer: Offer | None = None
+        self.files: dict[str, bytearray] = {}
+        self.unsynced: set[str] = set()
+
+    def power_loss(self, rng: random.Random) -> None:
+        """Damage what was not synced."""
+        for name in sorted(self.unsynced):
+            file = self.files[name]
+            kept = rng.randint(0, len(file))
+            file[kept:] = b"" if rng.random() < 0.5 else bytes(len(file) - kept)
+
+
+class SimulatedIncoming(Incoming):
+    """A state that is being received: everything but its files is the production code."""
+
+    def __init__(self, state: SimulatedState, received: Received, offer: Offer) -> None:
+        self._state = state
+        self._received = received
+        super().__init__(state.disk, "", offer)
+
+    def _goes_on(self) -> bool:
+        return self._received.offer == self.offer
+
+    def _begin(self) -> None:
+        self.drop()
+        self._state.disk.step("create", "incoming", grows=True)
+        self._received.offer = self.offer
+
+    def _length(self, name: str) -> int:
+        return len(self._received.files.get(name, b"")) if name in self._received.files else -1
+
+    def _write(self, name: str, chunk: Chunk) -> None:
+        self._state.disk.step("write", "incoming", grows=True)
+        file = self._received.files.setdefault(name, bytearray())
+        file[chunk.offset if chunk.offset else 0 :] = chunk.data
+        self._received.unsynced.add(name)
+
+    def _sync(self, name: str) -> StateFile:
+        self._state.disk.step("sync", "incoming")
+        self._received.unsynced.discard(name)
+        if name not in self._received.files:
+            raise FileNotFoundError(name)  # a newer transfer has begun anew
+        return _describe(name, bytes(self._received.files[name]))
+
+    def _move(self, path: str) -> None:
+        self._state.disk.step("rename", "incoming")
+        data = b"".join(self._received.files[file.name] for file in self.offer.files)
+        name = path.rpartition("/")[2]
+        if self._received.unsynced:
+            self._state.unsynced.add(name)
+        try:
+            self._state.states[name] = _decode(data)
+        except msgspec.MsgspecError as error:
+            raise DataError(path, None, str(error), "It should have been checked") from error
+        self.drop()
+
+    def drop(self) -> None:
+        """Forget all of it."""
+        self._received.offer = None
+        self._received.files.clear()
+        self._received.unsynced.clear()
+
+
+def _describe(name: str, data: bytes) -> StateFile:
+    return StateFile(name, len(data), google_crc32c.value(data))
+
+
+def _encode(base: MemoryBase) -> bytes:
+    return msgspec.msgpack.encode((base.records, sorted(base.hint_set), base.stored_sessions, base.data))
+
+
+def _decode(data: bytes) -> MemoryBase:
+    base = MemoryBase()
+    records, hints, base.stored_sessions, base.data = msgspec.msgpack.decode(data, type=_Content)
+    base.records, base.hint_set = records, set(hints)
+    return base
+
+
+_Content = tuple[dict[bytes, bytes], list[bytes], dict[bytes, bytes], bytes]

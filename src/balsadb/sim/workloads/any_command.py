@@ -1,0 +1,108 @@
+"""A simulated client that sends whatever the command generator draws, in a database of its own.
+
+It is judged as the client of `types.py` is. A write is often followed at once by a command that waits for its
+key, at the same server, so that no other entry comes between the two.
+"""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.batch import ASKED
+from balsadb.kv.protocol.reply import Refusal
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.resp.encode import encode_reply
+from balsadb.sim.commands import CommandGenerator, is_repeatable
+from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.views import ServerView, WorldView
+from balsadb.sim.workloads.visitor import Visitor
+
+DATABASES: Final = (5, 6)
+"""It works in the first one, and moves or copies keys to both."""
+PAUSE_US_MAX: Final = 150_000
+"""Longest time before a request that follows no write. It keeps the cost of this client low."""
+WAIT_US_MAX: Final = 200_000
+"""It leaves when a command has waited for so long."""
+
+
+class AnyCommandClient(Visitor):
+    """One client."""
+
+    def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
+        super().__init__(world, number, rng)
+        self._generator = CommandGenerator(rng, DATABASES, confined=True)
+        self.answers = 0
+
+    def begin(self) -> None:
+        """Pause, then go."""
+        self._world.scheduler.after(self._rng.randrange(1, PAUSE_US_MAX), self._go)
+
+    def draw(self) -> Request:
+        """Return a command alone or in a script, or a transaction."""
+        generator, dice = self._generator, self._rng.random()
+        generator.values.now_ms = self._world.reference.log_time_ms
+        if remedies := generator.remedies():
+            return self._request(remedies[:1])
+        if dice < 0.4:
+            return self._request(generator.transaction())
+        return self._request([generator.in_script(generator.call()) if dice < 0.5 else generator.call()])
+
+    def _request(self, commands: list[Command]) -> Request:
+        command = COMMANDS[commands[0][0]]
+        if command.kind is Kind.READ:
+            read = [ASKED, DEFAULT, b"0", b"%d" % DATABASES[0], *commands[0]]
+            request = Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
+        else:
+            request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
+            request.asker = DEFAULT, 0, DATABASES[0]
+        request.waits = command.waits
+        return request
+
+    def submit(self, server: ServerView, request: Request) -> None:
+        """Send a request. One that may wait is given up after a while."""
+        super().submit(server, request)
+        if request.waits:
+            self._world.scheduler.after(WAIT_US_MAX, self._leave, server, request)
+
+    def _leave(self, server: ServerView, request: Request) -> None:
+        if self.request is request and server.replica is not None:
+            request.leaving = True
+            server.replica.unblock(request)
+            server.wake()
+
+    def answered(self, request: Request) -> None:
+        """Take the answer, and go on."""
+        self.request = None
+        self.judge(request)
+        server = self._world.servers[self.server]
+        wrote = request.kind is RequestKind.WRITE and not request.waits
+        if wrote and not self.stopped and self._rng.random() < 0.5:
+            self._world.scheduler.after(1, self._wait_at, server)
+        else:
+            self.begin()
+
+    def _wait_at(self, server: ServerView) -> None:
+        if server in self.reachable():
+            self.submit(server, self._request([self._generator.blocking()]))
+        else:
+            self.begin()
+
+    def judge(self, request: Request) -> None:
+        """Compare the answer to a read with that of the reference, if it is at the same entry."""
+        self.answers += 1
+        reference, reads = self._world.reference, request.kind is RequestKind.READ
+        argv, [reply] = request.commands[0][4 * reads :], request.replies or [None]
+        self._generator.learn(argv, reply)
+        if not reads or request.waits or reference.applied_index != request.seen_index:
+            return
+        if isinstance(reply, Refusal) or not is_repeatable(argv):
+            return
+        reference.tell_time(request.clock_ms)
+        expected = reference.read(request.commands[0])
+        if encode_reply(reply, True) != encode_reply(expected, True):
+            what = f"server {self.server} answers {argv} with {reply!r}, and the log says {expected!r}"
+            raise SafetyViolation("answers", what, servers=(self.server,))

@@ -1,0 +1,280 @@
+"""Simulated programs that use a Clerk: its real core, over simulated connections to a small client port.
+
+The port knows nothing of users, transactions or limits. It turns bytes into requests and replies into bytes,
+in the order of the connection. What the callers of a Clerk are told goes into the history.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, Protocol
+
+from balsadb.client import operations
+from balsadb.client.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
+from balsadb.client.core import ClerkCore
+from balsadb.errors import OutcomeUnknown, ReplyLost
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.resp.encode import encode_reply
+from balsadb.resp.parser import CommandParser
+from balsadb.sim.env.connections import Connections, End, Host
+from balsadb.sim.env.scheduler import Scheduler
+from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.history import Action, Operation
+from balsadb.sim.views import ServerView
+
+THINK_US_MAX = 100_000
+NAP_US_MAX = 3_000_000
+"""A Clerk that is not used for so long may find its session expired."""
+CALLS_MAX = 6
+"""Calls that are made at a time."""
+PATIENCE_SECONDS = (0.2, 1.0, 4.0)
+LINGER_US_MAX = 300_000
+"""What comes on a connection that was closed reaches the core for up to this long, as fronts may let it."""
+OPTIONS = ClerkOptions(
+    connect_timeout=0.3, answer_timeout=0.5, backoff_max=0.2, leader_interval=1.0, session_ttl=1.5
+)
+
+
+class Accepting(Protocol):
+    """A `sim.server.Server`, as a Clerk reaches it."""
+
+    def accept_client(self) -> tuple[Host, asyncio.Protocol] | None: ...
+
+
+class Reachable(Protocol):
+    """What a Clerk needs of a `sim.world.World`."""
+
+    configuration: Configuration
+    scheduler: Scheduler
+    connections: Connections
+
+    @property
+    def servers(self) -> Mapping[NodeId, Accepting]: ...
+
+
+class ClerkClient:
+    """A program with a Clerk."""
+
+    def __init__(
+        self, world: Reachable, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
+    ) -> None:
+        self.number = number
+        self.history: list[Operation] = []
+        self.stopped = False
+        self._world = world
+        self._rng = rng
+        self._keys = keys
+        self._rewrites = rewrites
+        servers = [_address(node) for node in world.configuration.voters]
+        rng.shuffle(servers)
+        self._core = ClerkCore(servers, replace(OPTIONS, sessions=rng.random() < 0.7), rng)
+        self._ends: dict[int, End] = {}
+        self._calls: dict[Call, tuple[Action, bytes, bytes, float]] = {}
+        self._serial = 0
+        self._ticks_at: float | None = None
+
+    def begin(self) -> None:
+        """Think for a moment, then go."""
+        self._after(NAP_US_MAX if self._rng.random() < 0.03 else THINK_US_MAX, self._go)
+
+    def _go(self) -> None:
+        if not self.stopped:
+            for _ in range(self._rng.randint(1, CALLS_MAX)):
+                self._submit(*self._draw())
+            self._carry_out()
+
+    def _draw(self) -> tuple[Action, bytes, bytes]:
+        dice, key = self._rng.random(), self._rng.choice(self._keys)
+        if dice < 0.25:
+            return Action.GET, key, b""
+        self._serial += 1
+        value = b"%d;%d," % (self.number, self._serial)
+        return Action.PUT if self._rewrites and dice < 0.35 else Action.APPEND, key, value
+
+    def _submit(self, action: Action, key: bytes, value: bytes) -> None:
+        match action:
+            case Action.GET:
+                command = operations.get(key).command
+            case Action.PUT:
+                command = operations.put(key, value).command
+            case _:
+                command = operations.append(key, value).command
+        now = self._now()
+        call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS))
+        self._calls[call] = action, key, value, now
+
+    # -------------------------------------------------------- what a front does
+
+    def report(self, event: Callable[..., None], *what: object) -> None:
+        """Tell the core what has happened, and do what it wants."""
+        event(*what, self._now())
+        self._carry_out()
+
+    def _carry_out(self) -> None:
+        core = self._core
+        while actions := core.actions(self._now()):
+            for action in actions:
+                match action:
+                    case Connect(number, address):
+                        self._after(THINK_US_MAX // 100, self._connect, number, address)
+                    case Send(number, data):
+                        self._ends[number].write(data)
+                    case Close(number):
+                        if number in self._ends:
+                            self._after(LINGER_US_MAX, self._ends[number].close)
+                    case Probe(number):
+                        core.probed(number, False, self._now())
+        finished = core.finished()
+        for call in finished:
+            self._note(call, *self._calls.pop(call))
+        if finished and not self._calls:
+            self.begin()
+        wake_at = core.wake_at()
+        if wake_at is not None and (self._ticks_at is None or wake_at < self._ticks_at):
+            self._ticks_at = wake_at
+            delay_us = max(1_000, int((wake_at - self._now()) * 1e6) + 1)
+            self._world.scheduler.after(delay_us, self._tick, wake_at)
+
+    def _tick(self, at: float) -> None:
+        if at == self._ticks_at:
+            self._ticks_at = None
+            self.report(self._core.tick)
+
+    def _connect(self, number: int, address: Address) -> None:
+        _, node = address
+        port = self._world.servers[node].accept_client()
+        if port is None:
+            self.report(self._core.connect_failed, number, "refused")
+        else:
+            here = NO_NODE, self, _ClientSide(self, self._core, number)
+            self._ends[number] = self._world.connections.connect(here, (node, *port))
+
+    def call_soon(self, callback: Callable[..., Any], *arguments: Any) -> None:
+        """Call back in a moment."""
+        self._world.scheduler.after(0, callback, *arguments)
+
+    # -------------------------------------------------------- what callers are told
+
+    def _note(self, call: Call, action: Action, key: bytes, value: bytes, called: float) -> None:
+        error, reply = call.error, call.reply
+        if "sequence number" in str(error):
+            raise SafetyViolation("sessions", f"{action.value} {key!r} of client {self.number}: {error}")
+        returned: float | None = self._now()
+        result: bytes | int | None = None
+        if isinstance(error, OutcomeUnknown) or (isinstance(error, ReplyLost) and action is Action.APPEND):
+            returned = None
+        elif error is not None and not isinstance(error, ReplyLost):
+            return  # certainly not done: the ledger finds what no client has appended
+        elif isinstance(reply, _RESULTS.get(action, ())):
+            result = reply
+        elif action is not Action.PUT or not (error or reply == OK):
+            raise SafetyViolation("answers", f"{action.value} {key!r} was answered {reply!r}")
+        if action is not Action.GET or returned is not None:
+            self.history.append(Operation(self.number, action, key, value, result, called, returned))
+
+    @property
+    def waiting(self) -> bool:
+        """Tell whether a call is under way."""
+        return bool(self._calls)
+
+    def disconnected(self, server: NodeId) -> None:
+        """Do nothing: the end of a connection says so."""
+
+    def finish(self) -> None:
+        """Leave what is still under way open, at the end of a run."""
+        for action, key, value, called in self._calls.values():
+            if action is not Action.GET:
+                self.history.append(Operation(self.number, action, key, value, None, called, None))
+        self._calls.clear()
+
+    def _after(self, us_max: int, callback: Callable[..., None], *arguments: object) -> None:
+        self._world.scheduler.after(self._rng.randrange(us_max), callback, *arguments)
+
+    def _now(self) -> float:
+        return self._world.scheduler.now_us / 1e6
+
+
+_RESULTS: dict[Action, Any] = {Action.GET: bytes | None, Action.APPEND: int}
+
+
+def _address(node: NodeId) -> Address:
+    return "server", node
+
+
+class _ClientSide(asyncio.Protocol):
+    """Tells a Clerk's core what one connection brings."""
+
+    def __init__(self, client: ClerkClient, core: ClerkCore, number: int) -> None:
+        self._client = client
+        self._core = core
+        self._number = number
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._client.report(self._core.connected, self._number)
+
+    def data_received(self, data: bytes) -> None:
+        self._client.report(self._core.received, self._number, data)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._client.report(self._core.lost, self._number, "closed")
+
+
+class ClientPort(asyncio.Protocol):
+    """The server's side of a Clerk's connection."""
+
+    def __init__(self, server: ServerView) -> None:
+        self._server = server
+        self._parser = CommandParser()
+        self._order = ConnectionOrder(self)
+        self._due: deque[Request | bytes] = deque()
+        """What was asked for, or is answered already, in order."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin."""
+        assert isinstance(transport, asyncio.Transport)
+        self._transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        """Take commands."""
+        replica = self._server.replica
+        assert replica is not None
+        for argv in self._parser.feed(data):
+            if argv[0] == b"CLUSTER":
+                self._due.append(self._members())
+                continue
+            kind = RequestKind.READ if argv[0] == b"GET" else RequestKind.WRITE
+            request = Request(self._order, kind, [argv], [], 1, sum(map(len, argv)))
+            self._due.append(request)
+            replica.submit(request)
+        self._server.wake()
+        self._answer()
+
+    def _members(self) -> bytes:
+        """Answer CLUSTER SLOTS."""
+        replica = self._server.replica
+        assert replica is not None
+        leader, voters = replica.node.leader, replica.configuration.voters
+        nodes = sorted(voters, key=lambda node: (node != leader, node))
+        members: list[Reply] = [[b"server", node] for node in nodes]
+        return encode_reply([[0, 16_383, *members]], False)
+
+    def answered(self, request: Request) -> None:
+        """Take the answer to a request."""
+        self._answer()
+
+    def _answer(self) -> None:
+        """Send the answers that are there, up to the first that is not."""
+        while self._due:
+            first = self._due[0]
+            if isinstance(first, Request):
+                if first.replies is None:
+                    return
+                first = encode_reply(first.replies[0], False)
+            self._transport.write(first)
+            self._due.popleft()

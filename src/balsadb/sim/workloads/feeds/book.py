@@ -1,0 +1,89 @@
+"""What the log says that clients have to hear: by a machine that applies every entry once, in memory."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import TypeAlias
+
+from balsadb.kv.apply.machine import Outcome
+from balsadb.kv.commands.keys import type_of
+from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.store.records import Record
+from balsadb.raft.types import Index, NodeId
+from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.watched import Reference
+from balsadb.sim.workloads.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, elements_in
+
+Shown: TypeAlias = tuple[bytes, bytes | None]
+"""The type of a key, and the value of a string."""
+Contents: TypeAlias = dict[bytes, Shown]
+"""The followed keys that are there."""
+
+
+class Book:
+    """Grows with the log."""
+
+    def __init__(self, reference: Reference) -> None:
+        self.messages: list[tuple[Index, Publication]] = []
+        """Everything published, by the entry that did it."""
+        self.taken: dict[bytes, tuple[NodeId, int]] = {}
+        """Elements that a command has taken, with the node and boot whose command it was."""
+        self.kept_from: Index = 0
+        """The entry from which on nodes keep changes."""
+        self.elements = 0
+        """How many elements there have been."""
+        self.seen: set[bytes] = set()
+        """All values, elements and texts that any client could see."""
+        self._reference = reference
+        self._following = False
+        self._revisions: list[Index] = [0]
+        self._contents: list[Contents] = [{}]
+        reference.on_applied = self._applied
+
+    def _applied(self, outcome: Outcome | None) -> None:
+        reference = self._reference
+        index = reference.applied_index
+        if reference.observed.following is not self._following:
+            self._following = not self._following
+            self.kept_from = index
+        for message in reference.take_messages():
+            self.messages.append((index, message))
+            self.seen.add(message.content)
+        for reply in outcome.replies if outcome is not None else ():
+            for element in elements_in(reply):
+                assert outcome is not None
+                if element in self.taken:
+                    raise SafetyViolation("feeds", f"{element!r} is taken twice", index=index)
+                self.taken[element] = outcome.node, outcome.boot
+                self.seen.add(element)
+        records = reference.records(DATABASE, FOLLOWED)
+        contents = {key: _shown(one) for key, one in zip(FOLLOWED, records, strict=True) if one}
+        if contents != self._contents[-1]:
+            self._note(index, contents)
+
+    def _note(self, index: Index, contents: Contents) -> None:
+        self._revisions.append(index)
+        self._contents.append(contents)
+        values = {contents.get(key) for key in FAMILY}
+        if len(values) > 1:
+            what = f"a script is done in part: {values}"
+            raise SafetyViolation("feeds", what, index=index)
+        self.seen.update(value for _, value in contents.values() if value is not None)
+
+    def at(self, index: Index) -> Contents:
+        """Return what the followed keys held after an entry."""
+        return self._contents[bisect_right(self._revisions, index) - 1]
+
+    @property
+    def newest_change(self) -> Index:
+        """The newest entry that has changed one of them."""
+        return self._revisions[-1]
+
+    def next_message(self, index: Index) -> int:
+        """Return the place of the first message behind an entry."""
+        return bisect_right(self.messages, index, key=lambda message: message[0])
+
+
+def _shown(record: Record) -> Shown:
+    value = record[0]
+    return type_of(value).text, value if isinstance(value, bytes) else None

@@ -1,0 +1,55 @@
+"""All these clients of one run."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+from balsadb.kv.state.change_feed import HISTORY_BYTES_MAX
+from balsadb.sim.views import ServerView, WorldView
+from balsadb.sim.watched import WatchedMachine
+from balsadb.sim.workloads.feeds.book import Book
+from balsadb.sim.workloads.feeds.listeners import Listeners
+from balsadb.sim.workloads.feeds.sleeper import Sleeper
+from balsadb.sim.workloads.feeds.waiters import Deliveries, Waiter
+from balsadb.sim.workloads.feeds.watchers import Watcher
+from balsadb.sim.workloads.feeds.writer import Writer
+from balsadb.sim.workloads.visitor import Visitor
+
+WAITERS: Final = 3
+WATCHERS: Final = 2
+WRITERS: Final = 2
+HISTORY_BYTES: Final = (HISTORY_BYTES_MAX, 40_000)
+"""What nodes keep of changes: all that a run has, or the newest few."""
+
+
+class Feeds:
+    """The clients, and what they need to know of each server."""
+
+    def __init__(self, world: WorldView, seed: int, first: int) -> None:
+        rng = random.Random(f"feeds of {seed}")
+        numbers = iter(range(first, first + WAITERS + WATCHERS + WRITERS + 1))
+
+        def fork() -> random.Random:
+            return random.Random(rng.getrandbits(64))
+
+        self.book = book = Book(world.reference)
+        self._history_bytes_max = rng.choice(HISTORY_BYTES)
+        deliveries = Deliveries(book)
+        waiters = [Waiter(world, next(numbers), fork(), deliveries) for _ in range(WAITERS)]
+        watchers = [
+            Watcher(world, next(numbers), fork(), book, self._history_bytes_max) for _ in range(WATCHERS)
+        ]
+        self.listeners = Listeners(world, next(numbers), fork(), book)
+        others: list[Sleeper] = [*waiters, *watchers]
+        self.clients: list[Visitor] = [*others, self.listeners]
+        for _ in range(WRITERS):
+            self.clients.append(Writer(world, next(numbers), fork(), book, self.listeners, others))
+
+    def started(self, server: ServerView) -> None:
+        """Note that a process has started."""
+        assert server.replica is not None
+        machine = server.replica.machine
+        assert isinstance(machine, WatchedMachine)
+        machine.limit_history(self._history_bytes_max)
+        self.listeners.started(server)

@@ -1,0 +1,52 @@
+"""The keys, channels and scripts of these clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from balsadb.kv.protocol.reply import Keyed, Pairs, Reply
+
+DATABASE: Final = 3
+OTHER_DATABASE: Final = 4
+"""Is exchanged with the first one now and then."""
+CHANNEL: Final = b"news"
+FAMILY: Final = (b"f:s1", b"f:s2", b"f:s3")
+"""Keys that scripts alone write, and all of them to the same value."""
+FOLLOWED: Final = (*FAMILY, b"f:a", b"f:b", b"f:c")
+"""All keys that begin with `f:`."""
+LISTS: Final = (b"l1", b"l2")
+SORTED_SET: Final = b"z"
+STREAM: Final = b"x"
+GROUP: Final = b"g"
+
+SCRIPT: Final = b"""
+for at, key in ipairs(KEYS) do
+  if at == tonumber(ARGV[2]) then redis.call(ARGV[3], key) end
+  redis.call('SET', key, ARGV[1])
+  redis.call('PUBLISH', 'news', ARGV[1])
+  redis.call('SET', 'f:c', math.random(1000000))
+end
+redis.call('RPUSH', 'l1', ARGV[1])
+return 1
+"""
+"""Writes ARGV[1] to all its keys, unless it fails before the key number ARGV[2]."""
+
+_MARK: Final = b"el:"
+
+
+def name_element(number: int) -> bytes:
+    """Return an element, or the text of a message. None comes twice."""
+    return b"%b%d" % (_MARK, number)
+
+
+def elements_in(reply: Reply) -> Iterator[bytes]:
+    """Yield the elements that a reply gives to its client."""
+    if isinstance(reply, bytes):
+        if reply.startswith(_MARK):
+            yield reply
+    elif isinstance(reply, list | tuple):
+        for item in reply:
+            yield from elements_in(item)
+    elif isinstance(reply, Keyed | Pairs):
+        yield from elements_in(reply.pairs)  # type: ignore[arg-type]  # pairs are tuples

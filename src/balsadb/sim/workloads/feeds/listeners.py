@@ -1,0 +1,151 @@
+"""Subscribers at all nodes, who must hear the same messages in the same order, and each one once.
+
+The subscriptions are those of the server, and what they write to clients is read here.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.kv.protocol.reply import Publication
+from balsadb.raft.types import Index, NodeId
+from balsadb.resp.decode import ReplyParser
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
+from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.views import ServerView, WorldView
+from balsadb.sim.workloads.feeds.book import Book
+from balsadb.sim.workloads.feeds.fixtures import CHANNEL
+from balsadb.sim.workloads.visitor import Visitor
+
+WANTED: Final = ((Kind.CHANNEL, CHANNEL), (Kind.PATTERN, b"*"), (Kind.SHARD, CHANNEL))
+COMING_US_MAX: Final = (1, 100_000, 1_000_000)
+"""How long after a start, or after its last connection, one comes: some before the log is replayed."""
+
+
+class Listener:
+    """One connection."""
+
+    __slots__ = ("client", "kind", "known", "name", "place", "server")
+
+    def __init__(
+        self, client: ClientState, server: NodeId, kind: Kind, name: bytes, known: Index, place: int
+    ) -> None:
+        self.client = client
+        self.server = server
+        self.kind = kind
+        self.name = name
+        self.known = known
+        """Up to this entry all was published before it came."""
+        self.place = place
+        """Of the next message in the book that it may have to hear."""
+
+    def expects(self, index: Index, message: Publication) -> bool:
+        """Tell whether it has to hear what an entry has published."""
+        return index > self.known and self.concerns(message)
+
+    def concerns(self, message: Publication) -> bool:
+        """Tell whether a message is for it."""
+        if message.shard or self.kind is Kind.SHARD:
+            return message.shard and self.kind is Kind.SHARD and message.channel == self.name
+        return self.kind is Kind.PATTERN or message.channel == self.name
+
+
+class Listeners(Visitor):
+    """All subscribers; those of a node are gone with its process."""
+
+    def __init__(self, world: WorldView, number: int, rng: random.Random, book: Book) -> None:
+        super().__init__(world, number, rng)
+        self._book = book
+        self._subscriptions: dict[NodeId, Subscriptions] = {}
+        self._loaded: dict[NodeId, Index] = {}
+        """What each process has found committed in its log. That was published before it began."""
+        self._listeners: dict[int, Listener] = {}
+        """By the number of the client."""
+        self._count = 0
+
+    def begin(self) -> None:
+        """Do nothing: they come when a process starts."""
+
+    def started(self, server: ServerView) -> None:
+        """Send some to a process that has just started."""
+        assert server.replica is not None
+        self._subscriptions[server.id] = Subscriptions(self._hear)
+        self._loaded[server.id] = server.replica.node.commit_index
+        for kind, name in WANTED:
+            self._come(server, kind, name)
+
+    def _come(self, server: ServerView, kind: Kind, name: bytes) -> None:
+        delay = self._rng.randrange(self._rng.choice(COMING_US_MAX))
+        self._world.scheduler.after(delay, self._subscribe, server, server.starts, kind, name)
+
+    def _subscribe(self, server: ServerView, start: int, kind: Kind, name: bytes) -> None:
+        if server.replica is None or server.starts != start or server.replica.removed:
+            return
+        self._count += 1
+        client = ClientState(self._count)
+        known = max(server.replica.gate.reached, self._loaded[server.id])
+        place = self._book.next_message(known)
+        self._listeners[client.id] = Listener(client, server.id, kind, name, known, place)
+        self._subscriptions[server.id].subscribe(client, kind, [name])
+
+    def at(self, server: NodeId) -> list[Listener]:
+        """Return those of a node."""
+        return [listener for listener in self._listeners.values() if listener.server == server]
+
+    def published(self, server: ServerView, messages: Sequence[Publication]) -> None:
+        """Let a node deliver messages, and see whether all are there."""
+        self._subscriptions[server.id].publish(messages)
+        for listener in self.at(server.id):
+            self._check_heard(server, listener)
+
+    def _hear(self, client: ClientState, data: bytes) -> None:
+        listener = self._listeners[client.id]
+        [[_, *words]] = ReplyParser().feed(data)  # type: ignore[misc]  # an array
+        channel, content = words[-2:]
+        expected = self._next(listener)
+        if expected is None or (expected[1].channel, expected[1].content) != (channel, content):
+            what = f"hears {content!r} on {channel!r}, and the next message of the log is {_show(expected)}"
+            raise self._violation(listener, what)
+        listener.place += 1
+
+    def _next(self, listener: Listener) -> tuple[Index, Publication] | None:
+        messages = self._book.messages
+        while listener.place < len(messages) and not listener.expects(*messages[listener.place]):
+            listener.place += 1
+        return messages[listener.place] if listener.place < len(messages) else None
+
+    def _check_heard(self, server: ServerView, listener: Listener) -> None:
+        assert server.replica is not None
+        expected = self._next(listener)
+        if expected is not None and expected[0] <= server.replica.gate.reached:
+            raise self._violation(listener, f"has not heard {_show(expected)}")
+
+    def _violation(self, listener: Listener, what: str) -> SafetyViolation:
+        who = f"a subscriber of {listener.name!r} ({listener.kind.name.lower()}) at server {listener.server}"
+        return SafetyViolation("feeds", f"{who} {what}", servers=(listener.server,))
+
+    def missed(self, server: ServerView) -> None:
+        """Let all go whose node has passed over messages; they come again."""
+        for listener in self.at(server.id):
+            self._subscriptions[server.id].forget(listener.client)
+            del self._listeners[listener.client.id]
+            self._come(server, listener.kind, listener.name)
+
+    def disconnected(self, server: NodeId) -> None:
+        """Forget those whose process has ended."""
+        self._listeners = {number: one for number, one in self._listeners.items() if one.server != server}
+
+    def finish(self) -> None:
+        """Check that all have heard everything."""
+        for listener in self._listeners.values():
+            self._check_heard(self._world.servers[listener.server], listener)
+
+
+def _show(expected: tuple[Index, Publication] | None) -> str:
+    if expected is None:
+        return "none"
+    index, message = expected
+    return f"{message.content!r} on {message.channel!r}, of entry {index}"

@@ -1,0 +1,161 @@
+"""Clients that wait until there is an element for them, each to be given to one of them alone."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from typing import Final
+
+from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.protocol.reply import NullArray, Refusal
+from balsadb.raft.types import NodeId
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.sim.failures import LivenessViolation, SafetyViolation
+from balsadb.sim.views import ServerView, WorldView
+from balsadb.sim.workloads.clients import DEFINITE
+from balsadb.sim.workloads.feeds.book import Book
+from balsadb.sim.workloads.feeds.fixtures import DATABASE, GROUP, LISTS, SORTED_SET, STREAM, elements_in
+from balsadb.sim.workloads.feeds.sleeper import Sleeper
+
+TIMES_MS: Final = (0, 0, 20, 100, 700)
+"""How long they wait; 0 for ever."""
+REFUSED: Final = (*DEFINITE, b"NOGROUP", b"UNBLOCKED")
+"""First words of answers that say that no element was taken."""
+SERVED_MS_MAX: Final = 5_000
+"""A healed cluster gives a client an element that is there within this."""
+
+
+class Deliveries:
+    """Which elements have arrived, and how many may have been lost on the way."""
+
+    def __init__(self, book: Book) -> None:
+        self.book = book
+        self._delivered: set[bytes] = set()
+        self._lost: Counter[tuple[NodeId, int]] = Counter()
+        """By node and boot: commands that will never be answered, each of which may have taken an element."""
+
+    def arrived(self, element: bytes, server: NodeId) -> None:
+        """Note what a client was given."""
+        if element not in self.book.taken or element in self._delivered:
+            why = "a second time" if element in self._delivered else "and no command has taken it"
+            raise SafetyViolation("feeds", f"server {server} gives {element!r} {why}", servers=(server,))
+        self._delivered.add(element)
+
+    def lost(self, origin: tuple[NodeId, int]) -> None:
+        """Note that a command has no answer."""
+        self._lost[origin] += 1
+
+    def check(self) -> None:
+        """Check that no element was taken in vain from clients that were there to get it."""
+        missing = Counter(
+            origin for element, origin in self.book.taken.items() if element not in self._delivered
+        )
+        for origin, count in missing.items():
+            if count > self._lost[origin]:
+                who = f"start {origin[1]} of server {origin[0]}"
+                what = f"has taken {count} elements in vain, and lost {self._lost[origin]} clients"
+                raise SafetyViolation("feeds", f"{who} {what}", servers=(origin[0],))
+
+
+class Waiter(Sleeper):
+    """One client that waits for elements."""
+
+    def __init__(self, world: WorldView, number: int, rng: random.Random, deliveries: Deliveries) -> None:
+        super().__init__(world, number, rng)
+        self._deliveries = deliveries
+        self._origin: tuple[NodeId, int] = 0, 0
+        self._timeout_ms = 0
+        self._called_ms = 0
+        self._offer: Command = []
+        """What brings an element to what it waits for, but for the element."""
+        self._offered = b""
+        """The last element that was brought for it when all clients were to stop."""
+        self._since_ms = 0
+        """Since when something is there for it; 0 while there is nothing."""
+
+    def draw(self) -> Request:
+        """Return a command that waits."""
+        rng = self._rng
+        self._timeout_ms = timeout_ms = rng.choice(TIMES_MS)
+        seconds = b"%.3f" % (timeout_ms / 1000)
+        name = rng.choice((b"BLPOP", b"BRPOP", b"BLMOVE", b"BZPOPMIN", b"XREADGROUP"))
+        self._offer = [b"RPUSH", LISTS[0]]
+        match name:
+            case b"BLMOVE":
+                words = [name, LISTS[0], b"moved", b"LEFT", b"RIGHT", seconds]
+            case b"BZPOPMIN":
+                words = [name, SORTED_SET, seconds]
+                self._offer = [b"ZADD", SORTED_SET, b"1"]
+            case b"XREADGROUP":
+                block = [b"BLOCK", b"%d" % timeout_ms]
+                words = [name, b"GROUP", GROUP, b"c", b"COUNT", b"1", *block, b"STREAMS", STREAM, b">"]
+                self._offer = [b"XADD", STREAM, b"*", b"e"]
+            case _:
+                words = [name, *rng.sample(LISTS, 2), seconds]
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, [words], (), 1, sum(map(len, words)))
+        request.asker, request.waits = (DEFAULT, 0, DATABASE), True
+        return request
+
+    def submit(self, server: ServerView, request: Request) -> None:
+        """Send a command."""
+        assert server.replica is not None
+        self._origin, self._called_ms = (server.id, server.replica.boot), self._world.scheduler.now_ms
+        self.woken, self._offered, self._since_ms = False, b"", 0
+        super().submit(server, request)
+
+    def judge(self, request: Request) -> None:
+        """Take an element, or see whether the wait had to end without one."""
+        assert request.replies is not None
+        [reply] = request.replies
+        if isinstance(reply, Refusal):
+            if reply.text.startswith(b"UNKNOWN"):
+                self.lost(request)
+            elif not reply.text.startswith(REFUSED):
+                raise self._violation(f"is answered {reply.text!r}")
+        elif reply is None or isinstance(reply, NullArray):
+            waited_ms = self._world.scheduler.now_ms - self._called_ms
+            if not self.woken and not 0 < self._timeout_ms <= waited_ms:
+                raise self._violation(f"ends after {waited_ms} ms")
+        else:
+            elements = list(elements_in(reply))
+            if len(elements) != 1:
+                raise self._violation(f"is answered {reply!r}")
+            self._deliveries.arrived(elements[0], self.server)
+
+    def _violation(self, what: str) -> SafetyViolation:
+        return SafetyViolation("feeds", f"{self._describe()} {what}", servers=(self.server,))
+
+    def _describe(self) -> str:
+        return f"a wait of {self._timeout_ms} ms at server {self.server} with {self._offer[0].decode()}"
+
+    def lost(self, request: Request) -> None:
+        """Note that an element may have been taken in vain."""
+        self._deliveries.lost(self._origin)
+
+    def wish(self, element: bytes) -> Command | None:
+        """Return what ends the wait, or None when something is there for it, or will end it."""
+        if self._timeout_ms:
+            return None
+        if not self._is_served():
+            self._offered, self._since_ms = element, 0
+            return [*self._offer, element]
+        now_ms = self._world.scheduler.now_ms
+        self._since_ms = self._since_ms or now_ms
+        if now_ms > self._since_ms + SERVED_MS_MAX:
+            raise LivenessViolation(f"{self._describe()} goes on though an element is there")
+        return None
+
+    def _is_served(self) -> bool:
+        """Tell whether there is an element that it has to get, or another client."""
+        key = self._offer[1]
+        if key == STREAM:  # it stays there when it was read
+            return self._offered != b"" and self._offered not in self._deliveries.book.taken
+        return self._world.reference.records(DATABASE, [key]) != [None]
+
+    def withhold(self) -> None:
+        """Note that the element has not come, or need not have."""
+        self._offered = b""
+
+    def finish(self) -> None:
+        """Take stock at the end of a run."""
+        self._deliveries.check()

@@ -1,0 +1,1 @@
+"""Backup files, where they are kept, and restoring a node from one."""

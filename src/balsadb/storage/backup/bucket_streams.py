@@ -1,0 +1,123 @@
+"""An object as a stream: read on where a connection broke, or sent in parts while it is made."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import io
+from contextlib import suppress
+from typing import Any
+
+from balsadb.storage.backup.bucket_client import BucketClient, BucketError, Incomplete
+
+
+class Download(io.RawIOBase):
+    """An object that is read from its beginning to its end. Raises BucketError, and never ends early."""
+
+    def __init__(self, client: BucketClient, bucket: str, key: str) -> None:
+        self._client, self._url = client, f"s3://{bucket}/{key}"
+        self._where = {"Bucket": bucket, "Key": key}
+        self._body: Any = None
+        self._at = 0
+        self._length = 0
+        """As the first answer announced it."""
+        client.call(self._url, self._request)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        data = self._client.call(self._url, lambda: self._read(len(buffer)))
+        buffer[: len(data)] = data
+        self._at += len(data)
+        return len(data)
+
+    def close(self) -> None:
+        self._hang_up()
+        super().close()
+
+    def _request(self) -> None:
+        rest = {"Range": f"bytes={self._at}-"} if self._at else {}
+        answer = self._client.s3.get_object(**self._where, **rest)
+        self._body = answer["Body"]
+        if not self._at:
+            self._length = answer.get("ContentLength", 0)
+            if "ETag" in answer:  # the rest must be of the same object
+                self._where["IfMatch"] = answer["ETag"]
+        known = 0 if "ContentRange" in answer else self._at  # a server may ignore the range
+        while known and (data := self._body.read(min(known, 1 << 20))):
+            known -= len(data)
+
+    def _read(self, length: int) -> bytes:
+        if 0 < self._length <= self._at:
+            return b""
+        try:
+            if self._body is None:
+                self._request()
+            data: bytes = self._body.read(length)
+            if not data and self._at < self._length:
+                raise Incomplete("the download broke off")
+        except BaseException:
+            self._hang_up()
+            raise
+        return data
+
+    def _hang_up(self) -> None:
+        if self._body is not None:
+            self._body.close()
+            self._body = None
+
+
+class Upload:
+    """An object that is written from its beginning to its end, and appears with `complete`."""
+
+    def __init__(self, client: BucketClient, bucket: str, key: str, part_bytes: int) -> None:
+        self._client, self._part_bytes = client, part_bytes
+        self._url = f"s3://{bucket}/{key}".rpartition("/")[0]
+        self._where = {"Bucket": bucket, "Key": key}
+        self._parts: list[dict[str, object]] = []
+        self._waiting = bytearray()
+
+    def write(self, data: bytes, /) -> None:
+        """Take all of `data`."""
+        self._waiting += data
+        while len(self._waiting) >= self._part_bytes:
+            self._send()
+
+    def flush(self) -> None:
+        """Send the last part."""
+        if self._waiting or not self._parts:
+            self._send()
+
+    def complete(self) -> bool:
+        """Let the object appear; tell whether the bucket keeps versions."""
+        self.flush()
+        answer = self._call("complete_multipart_upload", MultipartUpload={"Parts": self._parts})
+        del self._where["UploadId"]
+        return bool(answer.get("VersionId", "null") != "null")
+
+    def abort(self) -> None:
+        """Give back the room of the parts, unless they have become the object."""
+        if "UploadId" in self._where:
+            abort = self._client.hasty.abort_multipart_upload
+            with suppress(BucketError):  # then a later backup does it
+                self._client.call(self._url, lambda: abort(**self._where), retry=False)
+
+    def _send(self) -> None:
+        if not self._parts:
+            self._where["UploadId"] = self._call("create_multipart_upload", needs="UploadId")["UploadId"]
+        number, part = len(self._parts) + 1, bytes(self._waiting[: self._part_bytes])
+        # Object Lock demands a checksum with every part, and this is the one that all servers know.
+        md5 = base64.b64encode(hashlib.md5(part, usedforsecurity=False).digest()).decode()
+        answer = self._call("upload_part", needs="ETag", PartNumber=number, Body=part, ContentMD5=md5)
+        self._parts.append({"PartNumber": number, "ETag": answer["ETag"]})
+        del self._waiting[: self._part_bytes]
+
+    def _call(self, operation: str, needs: str = "", **arguments: object) -> Any:
+        def attempt() -> Any:
+            answer = getattr(self._client.s3, operation)(**self._where, **arguments)
+            if needs and needs not in answer:
+                raise Incomplete(f"an answer has no {needs}")
+            return answer
+
+        return self._client.call(self._url, attempt)

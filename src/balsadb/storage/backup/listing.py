@@ -1,0 +1,74 @@
+"""What `balsadb restore` finds in a directory or bucket: every file that is a backup, or may be one."""
+
+from __future__ import annotations
+
+import io
+import threading
+from concurrent.futures import Future
+from typing import Final, cast
+
+import msgspec
+
+from balsadb.errors import DataError, StorageError
+from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
+from balsadb.storage.backup.file import MAGIC, SUFFIX, BackupInfo, BackupReader
+from balsadb.storage.backup.names import CLUSTER_DIGITS, Label, read_name
+from balsadb.storage.backup.places import Place, find_place
+
+READ_AT_ONCE: Final = 16
+"""Beginnings of backups, each of which may take a round trip."""
+
+
+class Saved(msgspec.Struct, frozen=True):
+    """A file that `restore` finds."""
+
+    path: str
+    label: Label | None
+    """By its beginning, or else by its name; None when neither tells."""
+    info: BackupInfo | None = None
+    failure: DataError | StorageError | None = None
+    """Why there is no `info`: the beginning is not sound, or could not be read."""
+
+
+def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
+    """Return all backups in a place, the newest first. Raises StorageError when it can't be listed."""
+    place = find_place(where, seconds)
+    names = sorted(place.names(), reverse=True)
+    found: list[Saved] = []
+    for start in range(0, len(names), READ_AT_ONCE):
+        futures = [_look_soon(place, name) for name in names[start : start + READ_AT_ONCE]]
+        looked_at = [one for future in futures if (one := future.result())]
+        found += looked_at
+        failures = [one.failure for one in looked_at if isinstance(one.failure, StorageError)]
+        if start == 0 and len(failures) == READ_AT_ONCE:
+            raise failures[0]  # the place as a whole, and all the others would be retried as long
+    return sorted(found, key=lambda one: (one.label.created_ms if one.label else 0, one.path), reverse=True)
+
+
+def _look_soon(place: Place, name: str) -> Future[Saved | None]:
+    """Look on a thread that holds up no exit when it hangs, as those of an executor would."""
+    future: Future[Saved | None] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(_look(place, name))
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+def _look(place: Place, name: str) -> Saved | None:
+    """Return None for a file that is known not to be a backup."""
+    path = place.path(name)
+    try:
+        with place.open(name) as file:
+            if not name.endswith(SUFFIX) and not cast(io.BufferedReader, file).peek().startswith(MAGIC):
+                return None
+            info = BackupReader(file, path).info
+    except (DataError, StorageError) as error:
+        return Saved(path, read_name(name), failure=error)
+    except OSError as error:
+        return Saved(path, None, failure=StorageError(f"{path}: could not read: {error.strerror or error}"))
+    return Saved(path, Label(info.created_ms, info.cluster_id.hex()[:CLUSTER_DIGITS], info.index), info)

@@ -1,0 +1,113 @@
+"""A backup of a past moment, made of the data directory of a stopped node.
+
+The state on disk is that of the newest checkpoint, and the log has what came after it. So every moment can be
+had from that checkpoint up to the last entry that the node knows to be committed; earlier ones only while the
+log still begins with the first entry. The entries are applied to a copy of the state; the directory is only
+read.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import closing
+from datetime import UTC, datetime
+
+from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.raft.types import EntryKind, Millis
+from balsadb.replica.appliers import verdicts_in
+from balsadb.storage.backup.file import write_backup
+from balsadb.storage.repair.inspect import at_rest, inspect
+from balsadb.storage.repair.view import apply_stored, first_members, read_entries, replay_log
+from balsadb.storage.state.links import link_state
+from balsadb.storage.state.rocksdb import StateStore
+from balsadb.storage.wal.index import LogIndex
+
+
+def is_data_directory(path: str) -> bool:
+    """Tell whether a path is the directory of a node."""
+    return os.path.isdir(f"{path}/group-0")
+
+
+def write_moment(directory: str, moment: range | None, path: str, work: str) -> int:
+    """Write a backup of the last entry up to the end of `moment`, which is milliseconds of log time.
+
+    None stands for the latest one. The same directory and moment always give the same file. `work` is an
+    empty directory for the copy of the state. Returns how many entries with commands up to the moment are
+    left out, because the node does not know them to be committed.
+
+    Raises UsageError when the node runs or the moment can't be had, DataError when the directory is damaged.
+    """
+    with at_rest(directory) as stopped:
+        if not stopped:
+            raise UsageError(f"a node uses {directory}; stop it first")
+        report = inspect(directory)
+        for finding in report.findings:
+            if finding.damage:
+                raise DataError(finding.path, finding.offset, finding.problem, finding.remedy)
+        if report.meta is None:
+            raise UsageError(f"{directory} is not the data of a node")
+        held = None if report.state is None else report.state.bookkeeping
+        wal, index = f"{directory}/group-0/wal", LogIndex()
+        recovered = replay_log(wal, report.meta.store_id, index)
+        after = 1 if held is None else held.index + 1
+        last = max(recovered.hard_state.commit, after - 1)
+        # Beside a state from another node the log may have entries that were never committed.
+        grown = report.state is None or not report.state.installed
+        whole = grown and recovered.first_index == 1 and recovered.last_index >= last
+        times = [] if held is None or whole else [held.log_time_ms]
+        times += [entry.time_ms for entry in read_entries(wal, index, 1 if whole else after, last)]
+        _check(directory, moment, times)
+        if held is not None and moment is not None and held.log_time_ms >= moment.stop:
+            held = None  # the state is too new, and the whole log does without it
+        if report.state is not None and held is not None:
+            link_state(report.state.path, work, _copy)
+        with closing(StateStore(work)) as state:
+            machine = StateMachine(first_members(report.meta, recovered), state, held)
+            skips = verdicts_in(recovered.appliers)
+            for entry in read_entries(wal, index, machine.applied_index + 1, last):
+                if moment is not None and entry.time_ms >= moment.stop:
+                    break
+                apply_stored(machine, entry, skips)
+            _write_changes(machine, state)
+            write_backup(path, state, machine.log_time_ms)
+        return sum(
+            entry.kind == EntryKind.COMMANDS and (moment is None or entry.time_ms < moment.stop)
+            for entry in read_entries(wal, index, last + 1, recovered.last_index)
+        )
+
+
+def _copy(source: str, target: str) -> None:
+    """Copy a table. A link would not do: a state that is written to shortens the tables that it gives up."""
+    try:
+        shutil.copyfile(source, target)
+    except OSError as error:  # which names the source, also when the disk of the target is full
+        raise StorageError(f"could not copy {source} to {target}: {error.strerror or error}") from error
+
+
+def _check(directory: str, moment: range | None, times: list[Millis]) -> None:
+    """Refuse a moment that lies outside of the times of the state and of the entries behind it."""
+    if not times:
+        raise UsageError(f"{directory} holds nothing that is known to be committed")
+    earliest, latest = times[0], max(times)
+    if moment is not None and (moment.stop <= earliest or moment.start > latest):
+        raise UsageError(
+            f"the log in {directory} does not reach that moment: the earliest possible one is "
+            f"{_show(earliest)} and the latest {_show(latest)}, in UTC"
+        )
+
+
+def _show(time_ms: Millis) -> str:
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}"
+
+
+def _write_changes(machine: StateMachine, state: StateStore) -> None:
+    """Write all that the entries have changed, in one checkpoint."""
+    checkpoint = machine.freeze()
+    while keys := machine.store.uncounted(checkpoint):
+        machine.store.counted(checkpoint, keys, state.count_present(keys))
+    batch = state.batch()
+    for _ in checkpoint.build(batch):
+        pass
+    state.write(batch)

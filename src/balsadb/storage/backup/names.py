@@ -1,0 +1,42 @@
+"""The names of the backups that nodes make by themselves.
+
+20261221T160517Z-5f3a91bc-1207.balsa      when it was made, of which cluster, as of which entry
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from balsadb.storage.backup.file import SUFFIX
+
+CLUSTER_DIGITS: Final = 8
+_TIME: Final = "%Y%m%dT%H%M%SZ"
+_NAME: Final = re.compile(rf"(\d{{8}}T\d{{6}}Z)-([0-9a-f]{{{CLUSTER_DIGITS}}})-(\d+){re.escape(SUFFIX)}")
+
+
+class Label(NamedTuple):
+    """What a name says of a backup."""
+
+    created_ms: int
+    cluster: str
+    """The first digits of its id."""
+    entry: int
+
+
+def make_name(label: Label) -> str:
+    """Return the name of a backup; names sort by time."""
+    made = datetime.fromtimestamp(label.created_ms // 1000, UTC).strftime(_TIME)
+    return f"{made}-{label.cluster}-{label.entry}{SUFFIX}"
+
+
+def read_name(name: str) -> Label | None:
+    """Return what a name says; None when no node has given it."""
+    if not (found := _NAME.fullmatch(name)):
+        return None
+    try:
+        made = datetime.strptime(found[1], _TIME).replace(tzinfo=UTC)
+    except ValueError:
+        return None
+    return Label(int(made.timestamp()) * 1000, found[2], int(found[3]))

@@ -1,0 +1,266 @@
+"""Where a cluster puts its backups: in a directory, or in S3-compatible storage.
+
+In both a backup has been read again before the oldest ones go. In a directory it has no name until then; in a
+bucket it has one as soon as all of it has arrived, and is removed when it is not what was sent.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import BinaryIO, Final, Protocol
+
+from balsadb.errors import DataError, StorageError
+from balsadb.storage.backup.bucket import Bucket, is_in_bucket
+from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
+from balsadb.storage.backup.file import (
+    SUFFIX,
+    Summary,
+    describe,
+    open_backup,
+    read_backup,
+    write_backup,
+    write_records,
+)
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.writeback import REST_SECONDS, WRITE, sync_file_range
+from balsadb.storage.state.rocksdb import StateStore
+
+KEPT_FREE_SHARE: Final = 0.1
+KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
+"""What stays free of a disk that also holds the node's data: a tenth of it, or this if that is less."""
+ABANDONED_SECONDS: Final = 3_600
+"""A part or an upload that nothing was added to for so long is a killed process's."""
+EXPANSION_MAX: Final = 4
+"""A backup may be as much longer than the state on disk, where keys that begin alike take less."""
+PROCESSOR_SHARE: Final = 0.25
+"""Of one processor, for a backup. A low priority does not help where a container or a host limits the time of
+all processes together."""
+_DIFFERS: Final = "what was written is not what is there"
+
+
+class Place(Protocol):
+    """A directory or its like; all methods raise StorageError."""
+
+    keeps_versions: bool
+    """True once `put` has shown that what is removed here goes on taking room."""
+
+    def check(self, least_bytes: int, owner: str) -> None:
+        """Look whether there can be a backup of this many bytes. `owner` names the cluster and node."""
+
+    def names(self) -> list[str]:
+        """Return the names of all files."""
+
+    def path(self, name: str) -> str:
+        """Return where a file is, as `open_backup` takes it."""
+
+    def open(self, name: str) -> BinaryIO:
+        """Open a file for reading from its beginning to its end."""
+
+    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+        """Make a backup of a state that is there whole or not at all."""
+
+    def remove(self, name: str) -> None:
+        """Remove a file; another node may have done it."""
+
+    def remove_uploads(self, is_dead: Callable[[str], bool]) -> None:
+        """Remove unfinished uploads: those of the names that are known to be dead, and abandoned ones."""
+
+
+def find_place(where: str, seconds: float = ANSWER_SECONDS_MAX) -> Place:
+    """Return the place with a name. Raises UsageError when its URL is none, or boto3 is missing."""
+    return BucketPlace(where, seconds) if is_in_bucket(where) else Directory(where)
+
+
+class BucketPlace:
+    """What lies below a prefix in a bucket."""
+
+    def __init__(self, url: str, seconds: float, *, throttled: bool = True) -> None:
+        """The server may be silent for `seconds`."""
+        self._bucket = Bucket(url, seconds)
+        self._rest = Throttle().rest if throttled else None
+        self.keeps_versions = False
+        self.has, self.open = self._bucket.has, self._bucket.open
+
+    def names(self) -> list[str]:
+        """Return the names of backups alone: to look into each other object would take a round trip."""
+        return [name for name in self._bucket.names() if name.endswith(SUFFIX)]
+
+    def path(self, name: str) -> str:
+        return f"{self._bucket.url}/{name}"
+
+    def check(self, least_bytes: int, owner: str) -> None:
+        """Look whether the bucket can be read; how much room there is it does not say."""
+        self.names()
+
+    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+        upload = self._bucket.upload(name, EXPANSION_MAX * store.size())
+        named = False
+        try:
+            summary = write_records(upload, store, describe(store, created_ms), self._rest)
+            upload.flush()
+            if self.has(name):
+                raise StorageError(f"{self.path(name)} was made by someone else meanwhile")
+            named = True  # also when the answer gets lost
+            self.keeps_versions = upload.complete()
+            self._verify(name, summary)
+        except BaseException as error:
+            upload.abort()
+            if named:
+                self._withdraw(name, error)
+            raise
+        return summary
+
+    def _verify(self, name: str, summary: Summary) -> None:
+        with suppress(DataError), self.open(name) as file:
+            if read_backup(file, self._bucket.url, self._rest) == summary:
+                return
+        raise StorageError(f"{self._bucket.url}: {_DIFFERS}")
+
+    def _withdraw(self, name: str, cause: BaseException) -> None:
+        """Remove an object that is not known to be sound."""
+        try:
+            self._bucket.remove(name, hasty=True)
+        except StorageError as error:
+            if isinstance(cause, StorageError):
+                raise StorageError(f"{cause}; {name} may be there unverified, so remove it") from error
+
+    def remove(self, name: str) -> None:
+        self._bucket.remove(name)
+
+    def remove_uploads(self, is_dead: Callable[[str], bool]) -> None:
+        self._bucket.abort_uploads(SUFFIX, is_dead, ABANDONED_SECONDS)
+
+
+class Directory:
+    """A directory, which several nodes may share."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self.keeps_versions = False
+
+    def path(self, name: str) -> str:
+        return os.path.join(self._path, name)
+
+    def open(self, name: str) -> BinaryIO:
+        return open_backup(self.path(name))
+
+    def names(self) -> list[str]:
+        try:
+            with os.scandir(self._path) as entries:
+                # A link to a disk that is not mounted is no file, and may be the newest backup.
+                return [
+                    entry.name
+                    for entry in entries
+                    if not entry.name.startswith(".")
+                    and (not entry.is_dir() if entry.name.endswith(SUFFIX) else entry.is_file())
+                ]
+        except OSError as error:
+            raise StorageError(f"{self._path}: could not read: {error.strerror or error}") from error
+
+    def check(self, least_bytes: int, owner: str) -> None:
+        path = self._path
+        if not os.path.isdir(path):
+            raise StorageError(f"{path} is no directory; make it, or mount it")
+        if not os.access(path, os.W_OK | os.X_OK):
+            raise StorageError(f"{path} can't be written by this user")
+        self._remove_parts(owner)  # they may be what fills the disk
+        if shutil.disk_usage(path).free < least_bytes:
+            raise StorageError(f"{path}: less is free than the {least_bytes:,} bytes of the last backup")
+
+    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+        part = f"{self._path}/.{owner}-{os.getpid()}.part"
+        try:
+            pace = _Pace(self._path, store.path)
+            summary = write_backup(part, store, created_ms, pace.after_block)
+            with open_backup(part) as file:
+                if read_backup(file, part, Throttle().rest) != summary:
+                    raise StorageError(f"{self._path}: {_DIFFERS}; check the disk")
+            os.rename(part, self.path(name))
+            OsFiles().sync_directory(self._path)
+        except (StorageError, DataError) as error:
+            raise StorageError(str(error).replace(part, self._path)) from error  # it says the same each time
+        finally:
+            with suppress(OSError):
+                os.unlink(part)
+        return summary
+
+    def remove(self, name: str) -> None:
+        try:
+            os.unlink(self.path(name))
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            raise StorageError(f"{self._path}: {error.strerror or error}") from error
+
+    def remove_uploads(self, is_dead: Callable[[str], bool]) -> None:
+        """There are none; `check` has removed the parts."""
+
+    def _remove_parts(self, owner: str) -> None:
+        """Remove what killed processes have left.
+
+        Whether one of another node lives can't be known: then it has written to its file within the hour.
+        """
+        cluster = owner.partition("-")[0]
+        for name in os.listdir(self._path):
+            path = self.path(name)
+            if found := re.fullmatch(rf"\.({cluster}-\d+)-(\d+)\.part", name):
+                dead = found[1] == owner and not _lives(int(found[2]))
+                with suppress(OSError):
+                    if dead or time.time() - os.stat(path).st_mtime > ABANDONED_SECONDS:
+                        os.unlink(path)
+
+
+class Throttle:
+    """Keeps this process to its share of a processor."""
+
+    def __init__(self) -> None:
+        self._used = time.process_time()
+
+    def rest(self) -> None:
+        """Rest for the work since the last call."""
+        before, self._used = self._used, time.process_time()
+        time.sleep(max(REST_SECONDS, (self._used - before) * (1 / PROCESSOR_SHARE - 1)))
+
+
+class _Pace:
+    """Gives a backup to the disk bit by bit (`storage.io.writeback`), and leaves the node room there."""
+
+    def __init__(self, directory: str, data: str) -> None:
+        usage = shutil.disk_usage(directory)
+        shared = os.stat(directory).st_dev == os.stat(data).st_dev
+        self._directory = directory
+        self._kept_free = min(KEPT_FREE_BYTES_MAX, int(usage.total * KEPT_FREE_SHARE)) if shared else 0
+        self._hand_over = sync_file_range()
+        self._handed = 0
+        self._throttle = Throttle()
+
+    def after_block(self, file: BinaryIO) -> None:
+        if shutil.disk_usage(self._directory).free < self._kept_free:
+            raise StorageError(
+                f"{self._directory}: less than {self._kept_free:,} bytes are left on the disk, "
+                "which the node needs for its data"
+            )
+        file.flush()
+        end = file.tell()
+        if self._hand_over is not None:
+            self._hand_over(file.fileno(), self._handed, end - self._handed, WRITE)
+        self._handed = end
+        self._throttle.rest()
+
+
+def _lives(process: int) -> bool:
+    """Tell whether there is another process of a number; in a container it may be ours again."""
+    if process == os.getpid():
+        return False
+    try:
+        os.kill(process, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:
+        pass
+    return True

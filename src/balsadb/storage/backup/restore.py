@@ -1,0 +1,226 @@
+"""A backup becomes the data directory of a node of a new cluster (rule M4).
+
+Every node of the new cluster gets the same backup. What each of them begins with is then the same, too: the
+keys, the backup's index in a term above the backup's, and nothing of the members, origins and digests of
+the old cluster. The new cluster has no id yet: its first leader draws one, as in any new cluster (rule W5).
+
+Until it has one, the name of the backup stands in `META` and is compared in every hello. So an empty node, a
+node with another backup, and a node of the old cluster at the same address are all refused.
+
+Everything is made in `restoring/`, read again, and moved into place, `META` last. A restore that fails takes
+back what it has moved. On what a killed one leaves no node starts, and the next restore removes it.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import zlib
+from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.metadata import Bookkeeping, encode_bookkeeping, version_of
+from balsadb.kv.store.records import deadline_of, decode_record
+from balsadb.kv.types.hashes import has_deadlines
+from balsadb.raft.types import NodeId
+from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
+from balsadb.storage.backup.file import BackupReader, Pair, Summary, open_backup, verify_backup
+from balsadb.storage.directory.datadir import RESTORING, check_name, draw_store_id
+from balsadb.storage.directory.meta import Meta, encode_meta
+from balsadb.storage.directory.opening import open_log
+from balsadb.storage.io.files import Files
+from balsadb.storage.repair.inspect import inspect
+from balsadb.storage.state.checkpoint_batch import stored_name
+from balsadb.storage.state.rocksdb import StateDirectory, StateStore, make_durable
+from balsadb.storage.wal.log import WalOptions
+
+MARGIN_BYTES: Final = 64 * 1024 * 1024
+"""Free space that must remain beside the restored state."""
+TABLE_BYTES: Final = 16 * 1024 * 1024
+"""Bytes of the backup that go into a table of the state, or one block more."""
+_HARMLESS: Final = {"LOCK", "lost+found", RESTORING}
+"""Names in a directory that holds no node's data: our own, and that of a file system's own directory."""
+
+
+def restore(
+    files: Files,
+    backup: str,
+    directory: str,
+    node: NodeId,
+    cluster_text: str,
+    members: Sequence[NodeId],
+    seconds: float = ANSWER_SECONDS_MAX,
+) -> Summary:
+    """Make `directory`, which must be empty, that of node `node` in a new cluster of `members`.
+
+    A bucket may be silent for `seconds`. What root restores gets the directory's owner.
+
+    Raises DataError when the backup is not sound, UsageError when the directory is in use or not empty,
+    StorageError when a file operation fails. Nothing is restored then.
+    """
+    check_name(directory)
+    _check_empty(files, directory)
+    summary = verify_backup(backup, seconds)
+    files.make_directories(directory)
+    work = f"{directory}/{RESTORING}"
+    with closing(files.lock(f"{directory}/LOCK")):
+        _hand_over(directory, "LOCK")
+        _check_empty(files, directory)
+        _take_back(directory)
+        free = shutil.disk_usage(directory).free
+        if free < summary.length + MARGIN_BYTES:
+            raise StorageError(f"{directory}: {free} bytes are free and the backup has {summary.length}")
+        try:
+            files.make_directories(work)
+            meta = Meta(node, draw_store_id(), cluster_text)
+            _make(files, work, backup, summary, meta, members, seconds)
+            _hand_over(directory, RESTORING)
+            for name in ("group-0", "META"):
+                files.rename(f"{work}/{name}", f"{directory}/{name}")
+                files.sync_directory(directory)
+        except BaseException:
+            with suppress(OSError):
+                _take_back(directory)
+            raise
+        shutil.rmtree(work, ignore_errors=True)
+    return summary
+
+
+def _check_empty(files: Files, directory: str) -> None:
+    found = set(files.list(directory)) - _HARMLESS
+    if found == {"group-0"} and files.exists(f"{directory}/{RESTORING}/META"):
+        return  # a restore was killed between its two renames
+    if found:
+        raise UsageError(
+            f"{directory} is not empty (it holds {min(found)}); a backup is restored into an empty directory"
+        )
+
+
+def _take_back(directory: str) -> None:
+    """Remove what a restore has made, in an order that leaves it recognizable until the end."""
+    work = f"{directory}/{RESTORING}"
+    if os.path.lexists(work):
+        with suppress(FileNotFoundError):
+            os.rename(f"{directory}/META", f"{work}/META")
+        with suppress(FileNotFoundError):
+            shutil.rmtree(f"{directory}/group-0")
+        shutil.rmtree(work)
+
+
+def _hand_over(directory: str, name: str) -> None:
+    """As root, give a file or a tree to the owner of the directory that it is in.
+
+    That user can rename things meanwhile, so no link is followed, and a directory is given last.
+    """
+    owner = os.stat(directory)
+    if os.geteuid() != 0 or (owner.st_uid, owner.st_gid) == (0, 0):
+        return
+    path = f"{directory}/{name}"
+    with suppress(PermissionError):  # a file system that does not let root; the command then says so
+        for _, directories, names, parent in os.fwalk(path, topdown=False) if os.path.isdir(path) else ():
+            for inner in (*names, *directories):
+                os.chown(inner, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+def _make(
+    files: Files,
+    work: str,
+    backup: str,
+    summary: Summary,
+    meta: Meta,
+    members: Sequence[NodeId],
+    seconds: float,
+) -> None:
+    """Make all files of the node below `work`, durably."""
+    info = summary.info
+    bookkeeping = Bookkeeping(
+        version=version_of(info.users, info.level),
+        index=info.index,
+        # Above every term that the backup knows: an entry of the old cluster never looks newer than ours.
+        term=info.term + 1,
+        log_time_ms=info.log_time_ms,
+        members=tuple(sorted(members)),
+        configuration=b"",
+        origins=(),
+        digests=(),
+        keys=info.keys,
+        users=info.users,
+        level=info.level,
+        databases=info.databases,
+        births=info.births,
+        libraries=info.libraries,
+        kinds=info.kinds,
+    )
+    states = StateDirectory(files, f"{work}/group-0/state")
+    files.make_directories(states.path)
+    path = states.fresh()
+    checksum = _fill(path, backup, summary, bookkeeping, seconds)
+    make_durable(files, path)
+    states.switch(os.path.basename(path), info.index)
+    # To the log the state is one that was installed: it begins behind it, in its term, without a vote.
+    wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), bookkeeping, info.index)
+    wal.close()
+    file = files.open(f"{work}/META", create=True)
+    try:
+        file.write([encode_meta(msgspec.structs.replace(meta, restored=summary.checksum))], 0)
+        file.sync()
+    finally:
+        file.close()
+    files.sync_directory(work)
+    if not _is_whole(work, path, checksum):
+        raise StorageError(f"{os.path.dirname(work)}: what was written is not what is there; check the disk")
+
+
+def _is_whole(work: str, state: str, checksum: int) -> bool:
+    """Tell whether a node would start on the files, and the records have the checksum of the backup's."""
+    try:
+        with closing(StateStore(state, read_only=True)) as store:
+            same = _checksum(store.raw_records(), 0) == checksum
+    except DataError:
+        return False
+    return same and inspect(work).sound
+
+
+def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
+    for key, record in pairs:
+        checksum = zlib.crc32(record, zlib.crc32(key, checksum))
+    return checksum
+
+
+def _fill(path: str, backup: str, summary: Summary, bookkeeping: Bookkeeping, seconds: float) -> int:
+    """Write the records of the backup, which is read and checked once more, and then the bookkeeping.
+
+    Returns a checksum of the records.
+    """
+    checksum = 0
+    store = StateStore(path)
+    try:
+        with open_backup(backup, seconds) as file:
+            reader = BackupReader(file, backup)
+            checkpoint = store.batch()
+            for pairs in reader.blocks():
+                checksum = _checksum(pairs, checksum)
+                for stored, record in pairs:
+                    name = stored_name(stored)
+                    checkpoint.put(name, record)
+                    decoded = decode_record(record)
+                    if deadline_ms := deadline_of(decoded):
+                        checkpoint.hint(make_hint(deadline_ms, name), True)
+                    if has_deadlines(decoded[0]):  # due at once, and then it moves to the first field's
+                        checkpoint.hint(make_hint(1, name), True)
+                if checkpoint.size >= TABLE_BYTES:
+                    store.write(checkpoint)
+                    checkpoint = store.batch()
+        if reader.summary != summary:
+            raise StorageError(f"{backup}: the backup changed while it was restored")
+        checkpoint.bookkeeping(encode_bookkeeping(bookkeeping))
+        store.write(checkpoint)
+    finally:
+        store.close()
+    return checksum

@@ -1,0 +1,141 @@
+"""The backups that a node makes by itself: making one, finding the newest good one, removing the oldest.
+
+A node runs this module as a process of its own, so that neither its event loop nor its memory has to do with
+the files, and a place that hangs holds up nothing. The process prints empty lines while it makes progress,
+and then a line of JSON with what came of it.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import DataError, LocalFault, StorageError, UsageError
+from balsadb.storage.backup.file import BackupReader, read_backup
+from balsadb.storage.backup.names import Label, make_name, read_name
+from balsadb.storage.backup.places import Place, Throttle, find_place
+from balsadb.storage.io.stalls import watching
+from balsadb.storage.state.rocksdb import StateStore
+
+_NICE: Final = 10
+VERSIONS: Final = (
+    "{} keeps versions, so removing old backups frees no space; "
+    "add a lifecycle rule that expires noncurrent versions"
+)
+
+
+class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a process says."""
+
+    newest_ms: int = 0
+    """When the newest good backup of the cluster in the place was made; 0: there is none."""
+    path: str = ""
+    """That which was made now."""
+    length: int = 0
+    index: int = 0
+    problem: str = ""
+    """Why there is none."""
+    retention: str = ""
+    """Why old backups, or parts of them, still take room."""
+
+
+def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: int = 0) -> Outcome:
+    """Look whether a backup can be put somewhere, and find the newest good one that is after `known_ms`.
+
+    Raises StorageError, UsageError.
+    """
+    place = find_place(where)
+    place.check(least_bytes, f"{cluster}-{node}")
+    now_ms = time.time_ns() // 1_000_000
+    for name, label in reversed(_of_cluster(place, cluster)):
+        # Of a file of the future a clock was set back, and how old it is can't be known.
+        if known_ms < label.created_ms <= now_ms:
+            # One that can't be read is of no use either, and must not keep the next one from being made.
+            with suppress(DataError, StorageError), place.open(name) as file:
+                read_backup(file, place.path(name), Throttle().rest)
+                return Outcome(newest_ms=label.created_ms)
+    return Outcome()
+
+
+def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
+    """Put a backup of a copy of a state somewhere, and remove the oldest ones once it is whole.
+
+    Raises LocalFault and UsageError when there is no new backup.
+    """
+    place = find_place(where)
+    place.check(0, f"{cluster}-{node}")
+    created_ms = time.time_ns() // 1_000_000
+    store = StateStore(copy, read_only=True)
+    try:
+        index = 0 if store.bookkeeping is None else store.bookkeeping.index
+        name = make_name(Label(created_ms, cluster, index))
+        summary = place.put(name, store, created_ms, f"{cluster}-{node}")
+    finally:
+        store.close()
+    retention = VERSIONS.format(where) if place.keeps_versions else ""
+    try:
+        _remove_oldest(place, name, cluster, summary.info.cluster_id, keep)
+        # One node at a time makes them, so an upload that began before this one is a killed process's.
+        place.remove_uploads(lambda other: other < name and _is_of(other, cluster))
+    except StorageError as error:
+        retention = f"old backups or their parts could not be removed: {error}"
+    return Outcome(created_ms, place.path(name), summary.length, index, retention=retention)
+
+
+def _remove_oldest(place: Place, new: str, cluster: str, cluster_id: bytes, keep: int) -> None:
+    """Count and remove only what has a node's name for it, and does not say that it is another cluster's."""
+    # Never the new one: after a clock was set back the others seem to be newer.
+    others = [name for name, _ in _of_cluster(place, cluster) if name != new]
+    for old in others[: max(0, len(others) + 1 - keep)]:
+        with suppress(DataError, StorageError), place.open(old) as file:  # archived, perhaps: the name counts
+            if BackupReader(file, old).info.cluster_id != cluster_id:
+                continue
+        place.remove(old)
+
+
+def _of_cluster(place: Place, cluster: str) -> list[tuple[str, Label]]:
+    """Return the backups that nodes of a cluster have made, the oldest first."""
+    named = ((name, read_name(name)) for name in sorted(place.names()))
+    return [(name, label) for name, label in named if label and label.cluster == cluster]
+
+
+def _is_of(name: str, cluster: str) -> bool:
+    return (label := read_name(name)) is not None and label.cluster == cluster
+
+
+def main(words: Sequence[str]) -> None:
+    """`check PLACE CLUSTER BYTES NODE KNOWN_MS`, or `save COPY PLACE CLUSTER KEEP NODE`."""
+    os.umask(0o077)
+    os.nice(_NICE)
+    try:
+        match words:
+            case ["save", copy, where, cluster, keep, node]:
+                outcome = save(copy, where, cluster, int(keep), int(node))
+            case ["check", where, cluster, *numbers]:
+                outcome = check(where, cluster, *map(int, numbers))
+            case _:
+                raise ValueError(words)
+    except (LocalFault, UsageError, OSError) as error:
+        outcome = Outcome(problem=str(error))
+    print(msgspec.json.encode(outcome).decode())
+
+
+def _show_progress(stuck_seconds: float) -> None:
+    if not stuck_seconds:
+        with suppress(BrokenPipeError):  # the node is gone, and the backup may still come of use
+            os.write(sys.stdout.fileno(), b"\n")
+
+
+if __name__ == "__main__":
+    # The node's log is at the other end, and has lines of its own form.
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that it removes its parts
+    with watching(_show_progress):
+        main(sys.argv[1:])

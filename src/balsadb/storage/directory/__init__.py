@@ -1,0 +1,1 @@
+"""A node's data directory: its lock and identity, and opening log and state together."""

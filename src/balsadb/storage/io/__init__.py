@@ -1,0 +1,1 @@
+"""The only access to the file system, which the simulator replaces."""

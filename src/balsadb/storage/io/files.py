@@ -1,0 +1,190 @@
+"""The one door to the file system.
+
+Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk
+behind them that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync. Only
+`server.runtime.native_disk` writes and syncs past them, by a file's `descriptor`.
+
+What the callers rely on, as POSIX gives it:
+
+* bytes written are durable once `File.sync` has returned, and not a moment earlier;
+* a new, renamed or removed name is durable once `Files.sync_directory` of its directory has returned;
+* `rename` replaces its target as one step, and an open `File` stays that file under its new name.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+from collections.abc import Sequence
+from typing import Protocol
+
+from balsadb.errors import UsageError
+from balsadb.storage.io.failures import failure
+from balsadb.storage.io.os_file import OsFile
+
+
+class File(Protocol):
+    """An open file, read and written at absolute offsets."""
+
+    def write(self, buffers: Sequence[bytes], offset: int) -> None:
+        """Write all buffers one after another at `offset`. A short write is a failed one (rule W4)."""
+
+    def reserve(self, length: int) -> bool:
+        """Take room for `length` bytes, of which those never written read as zeros.
+
+        False: this system has nothing like it, and zeros must be written.
+        """
+
+    def read(self, length: int, offset: int) -> bytes:
+        """Read up to `length` bytes at `offset`; fewer only at the end of the file."""
+
+    def sync(self) -> None:
+        """Make what was written, and the file's length, durable."""
+
+    @property
+    def size(self) -> int:
+        """Length in bytes."""
+
+    @property
+    def descriptor(self) -> int | None:
+        """The kernel's number of the file, if the kernel knows it and can sync it with `fdatasync`."""
+
+    def close(self) -> None:
+        """Close the file; nothing is synced by this."""
+
+
+class Lock(Protocol):
+    """An exclusive claim on a path, held until closed or until the process ends."""
+
+    def close(self) -> None:
+        """Give the claim up."""
+
+
+class Files(Protocol):
+    """The file system. Every method raises StorageError when it fails."""
+
+    def open(self, path: str, *, create: bool = False) -> File:
+        """Open a file for reading and writing; with `create` make an empty one, replacing what is there."""
+
+    def exists(self, path: str) -> bool:
+        """Tell whether there is a file or directory at `path`."""
+
+    def list(self, directory: str) -> list[str]:
+        """Return the names in a directory, sorted; none when the directory does not exist."""
+
+    def make_directories(self, path: str) -> None:
+        """Make a directory and its missing parents durably."""
+
+    def rename(self, old: str, new: str) -> None:
+        """Give a file another name, replacing a file that has it."""
+
+    def remove(self, path: str) -> None:
+        """Remove a file."""
+
+    def sync_directory(self, path: str) -> None:
+        """Make the names in a directory durable."""
+
+    def lock(self, path: str) -> Lock:
+        """Claim a path for this process alone, making the file. Raises UsageError when another has it."""
+
+
+class OsFiles:
+    """The real file system."""
+
+    def open(self, path: str, *, create: bool = False) -> File:
+        """Open a file for reading and writing; with `create` make an empty one, replacing what is there."""
+        flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT | os.O_TRUNC if create else 0)
+        try:
+            return OsFile(path, os.open(path, flags, 0o600))
+        except OSError as error:
+            raise failure("open", path, error) from error
+
+    def exists(self, path: str) -> bool:
+        """Tell whether there is a file or directory at `path`."""
+        try:
+            os.lstat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+        except OSError as error:  # there may be one: what is not known must not be made anew
+            raise failure("find out whether there is", path, error) from error
+        return True
+
+    def list(self, directory: str) -> list[str]:
+        """Return the names in a directory, sorted; none when the directory does not exist."""
+        try:
+            return sorted(os.listdir(directory))
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            raise failure("list", directory, error) from error
+
+    def make_directories(self, path: str) -> None:
+        """Make a directory and its missing parents durably."""
+        missing = []
+        path = os.path.abspath(path)
+        while not os.path.isdir(path):
+            missing.append(path)
+            path = os.path.dirname(path)
+        # A process may have been killed after it made this one and before it synced the name.
+        if os.access(os.path.dirname(path), os.W_OK):
+            self.sync_directory(os.path.dirname(path))
+        for directory in reversed(missing):
+            try:
+                os.mkdir(directory, 0o700)
+            except OSError as error:
+                raise failure("make", directory, error) from error
+            self.sync_directory(os.path.dirname(directory))
+
+    def rename(self, old: str, new: str) -> None:
+        """Give a file another name, replacing a file that has it."""
+        try:
+            os.rename(old, new)
+        except OSError as error:
+            raise failure("rename", old, error) from error
+
+    def remove(self, path: str) -> None:
+        """Remove a file."""
+        try:
+            os.unlink(path)
+        except OSError as error:
+            raise failure("remove", path, error) from error
+
+    def sync_directory(self, path: str) -> None:
+        """Make the names in a directory durable."""
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+        except OSError as error:
+            raise failure("sync", path, error) from error
+
+    def lock(self, path: str) -> Lock:
+        """Claim a path for this process alone, making the file. Raises UsageError when another has it."""
+        try:
+            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        except OSError as error:
+            raise failure("open", path, error) from error
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            os.close(descriptor)
+            if error.errno in (errno.EAGAIN, errno.EACCES):
+                raise UsageError(
+                    f"another process uses {os.path.dirname(path)}; stop it, or choose another --data-dir"
+                ) from error
+            raise failure("lock", path, error) from error
+        return _OsLock(descriptor)
+
+
+class _OsLock:
+    """A lock of flock(2): the kernel frees it when the process ends, however it ends."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+
+    def close(self) -> None:
+        """Give the claim up. The file stays: removing it would let two processes lock two files."""
+        os.close(self._descriptor)

@@ -1,0 +1,94 @@
+"""An open file of the real file system, as the log uses it."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.errors import StorageError
+from balsadb.storage.io.failures import failure
+
+IOV_MAX: Final = 1024
+"""Buffers that one `pwritev` takes (rule W4); Linux and macOS agree on it."""
+
+_NOT_TO_BE_HAD: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+"""What a system says that can't reserve room on this disk."""
+
+
+class OsFile:
+    """A file behind a descriptor. See `files.File`."""
+
+    def __init__(self, path: str, descriptor: int) -> None:
+        self._path = path
+        self._descriptor = descriptor
+
+    def write(self, buffers: Sequence[bytes], offset: int) -> None:
+        """Write all buffers one after another at `offset`. A short write is a failed one (rule W4)."""
+        if len(buffers) > IOV_MAX:
+            buffers = [b"".join(buffers)]
+        expected = sum([len(buffer) for buffer in buffers])
+        try:
+            written = os.pwritev(self._descriptor, buffers, offset)
+        except OSError as error:
+            raise failure("write", self._path, error) from error
+        if written != expected:
+            try:
+                os.pwrite(self._descriptor, b"\0", offset + written)  # tells why: the disk is full, mostly
+            except OSError as error:
+                raise failure("write", self._path, error) from error
+            raise StorageError(f"{self._path}: wrote {written} of {expected} bytes at offset {offset}")
+
+    def reserve(self, length: int) -> bool:
+        """Take room for `length` bytes, of which those never written read as zeros.
+
+        False: this system has nothing like it, and zeros must be written.
+        """
+        if sys.platform != "linux":
+            return False
+        try:
+            os.posix_fallocate(self._descriptor, 0, length)
+        except OSError as error:
+            if error.errno in _NOT_TO_BE_HAD:
+                return False
+            raise failure("reserve", self._path, error) from error
+        return True
+
+    def read(self, length: int, offset: int) -> bytes:
+        """Read up to `length` bytes at `offset`; fewer only at the end of the file."""
+        pieces = []
+        try:
+            while length > 0 and (piece := os.pread(self._descriptor, length, offset)):
+                pieces.append(piece)
+                length -= len(piece)
+                offset += len(piece)
+        except OSError as error:
+            raise failure("read", self._path, error) from error
+        return b"".join(pieces) if len(pieces) != 1 else pieces[0]
+
+    def sync(self) -> None:
+        """Make what was written, and the file's length, durable."""
+        try:
+            if sys.platform == "darwin":  # fsync there leaves the bytes in the drive's cache
+                fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
+            else:
+                os.fdatasync(self._descriptor)
+        except OSError as error:
+            raise failure("sync", self._path, error) from error
+
+    @property
+    def size(self) -> int:
+        """Length in bytes."""
+        return os.fstat(self._descriptor).st_size
+
+    @property
+    def descriptor(self) -> int | None:
+        """The file's descriptor on Linux, None elsewhere."""
+        return self._descriptor if sys.platform == "linux" else None
+
+    def close(self) -> None:
+        """Close the file; nothing is synced by this."""
+        os.close(self._descriptor)

@@ -1,0 +1,1 @@
+"""Offline tools: inspecting a data directory, and recovery from a lost majority."""

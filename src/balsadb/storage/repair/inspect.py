@@ -1,0 +1,452 @@
+"""Looking at a data directory without touching it, whether its node runs or not.
+
+Everything that a start would find out is found out here with the very code of a start (`recovery.Replay`,
+`opening.fit`), but nothing is locked, written, repaired or removed, and damage is a finding instead of the
+end.
+
+A running node writes meanwhile. What looks damaged then is looked at again a few times. Damage is certain
+only while no node can run: the lock is held for one more look.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import msgspec
+
+from balsadb.errors import DataError, LocalFault, ProtocolError
+from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.raft.configuration import decode_configuration
+from balsadb.raft.entry import payload_of
+from balsadb.raft.options import Recovered
+from balsadb.raft.types import Configuration, HardState, Index, Term
+from balsadb.storage.directory.datadir import check_ours
+from balsadb.storage.directory.meta import META_BYTES_MAX, Meta, decode_meta
+from balsadb.storage.directory.opening import fit
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.repair.entry_summary import EntrySummary, Verdict, summarize, verdict_of
+from balsadb.storage.repair.view import open_state, read_end, read_entries, read_file
+from balsadb.storage.state.rocksdb import DIVERGED, POINTER, POINTER_BYTES_MAX, read_pointer
+from balsadb.storage.wal.index import LogIndex
+from balsadb.storage.wal.log import check_header, segment_names
+from balsadb.storage.wal.log_end import LogEnd, check_present, check_reached
+from balsadb.storage.wal.log_start import CompactionMark
+from balsadb.storage.wal.recovery import REPLACE, RESTORE, Replay
+from balsadb.storage.wal.segments import SegmentName, is_segment
+
+LOOKS: Final = 5
+"""How often the directory of a running node is looked at before damage is believed."""
+PAUSE_SECONDS: Final = 0.1
+TAIL_MAX: Final = 100
+"""Entries behind the stored commit index that are named."""
+UNCERTAIN: Final = (
+    "A node uses the directory and changes its files while they are read, so this may be none: stop the node "
+    "and look again before you do anything about it"
+)
+"""The only advice about damage that was found beside a running node."""
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """Something that an operator should know."""
+
+    damage: bool
+    """True when a node would not start because of it."""
+    path: str
+    offset: int | None
+    problem: str
+    remedy: str = ""
+
+    def __str__(self) -> str:
+        where = self.path if self.offset is None else f"{self.path} at offset {self.offset}"
+        return f"{where}: {self.problem}" + (f". {self.remedy}" if self.remedy else "")
+
+
+class Segment(msgspec.Struct):
+    """One file of the log."""
+
+    name: str
+    length: int
+    first_index: Index = 0
+    """Of the entries in it that count; 0 where none does."""
+    last_index: Index = 0
+    first_term: Term = 0
+    last_term: Term = 0
+    batches: int = 0
+    used: int = 0
+    """Bytes up to the end of the last batch."""
+    examined: bool = False
+    """False: it is damaged, or it stands behind one that is."""
+
+
+class LogReport(msgspec.Struct):
+    """The write-ahead log."""
+
+    segments: list[Segment]
+    first_index: Index = 1
+    last_index: Index = 0
+    terms: tuple[tuple[Index, Term], ...] = ()
+    """(first index, term) of each run of entries of one term."""
+    batch: int = 0
+    """Number of the last batch."""
+    hard_state: HardState = HardState()
+    mark: CompactionMark = CompactionMark()
+    """Behind which entry the log begins."""
+    configuration: Configuration | None = None
+    """The newest in the log; None when it holds none."""
+    verdicts: list[Verdict] = []
+    tail: list[EntrySummary] = []
+    """The first entries behind the stored commit index and the state. One that stops the node is there."""
+
+
+class StateReport(msgspec.Struct):
+    """The state on disk."""
+
+    path: str
+    installed: Index
+    """Its index when it was received from another node or restored; 0 when it grew here."""
+    files: int = 0
+    size: int = 0
+    """Bytes of all files."""
+    bookkeeping: Bookkeeping | None = None
+    """None when no checkpoint was made yet: everything is in the log."""
+    configuration: Configuration | None = None
+
+
+class Start(msgspec.Struct):
+    """What a start would go on from, log and state taken together."""
+
+    last_index: Index
+    last_term: Term
+    commit: Index
+    """Known to be committed up to there; more may be."""
+    configuration: Configuration | None
+    """In force; None when it is the initial one."""
+    stateless: bool
+    """The log continues a state that is not there: only another node has it."""
+
+
+class Report(msgspec.Struct):
+    """All that is known of a data directory."""
+
+    directory: str
+    process: int | None
+    """Process that holds the directory; None when none is known to."""
+    meta: Meta | None = None
+    log: LogReport | None = None
+    state: StateReport | None = None
+    start: Start | None = None
+    """None when a node would not start."""
+    left_over: list[str] = []
+    """Files that the next start removes or goes on with."""
+    diverged: list[str] = []
+    """States that were replaced because they differed from the majority's (rule S10)."""
+    findings: list[Finding] = []
+    certain: bool = True
+    """False: a node uses the directory, and what looks damaged may have changed while it was read."""
+
+    @property
+    def sound(self) -> bool:
+        """Tell whether nothing here keeps a node from starting."""
+        return not any(finding.damage for finding in self.findings)
+
+
+def inspect(directory: str) -> Report:
+    """Look at a data directory.
+
+    Raises UsageError when it is none, StorageError or OSError when it can't be looked at.
+    """
+    check_ours(directory, OsFiles())
+    for look in range(LOOKS):
+        if look:
+            time.sleep(PAUSE_SECONDS)
+        try:
+            report = _Inspection(directory).report
+        except FileNotFoundError:
+            if look == LOOKS - 1 or not os.path.isdir(directory):
+                raise
+            continue  # a running node has removed it meanwhile
+        if report.sound or report.process is None:
+            break
+    return report if report.sound else _confirmed(report)
+
+
+def _confirmed(report: Report) -> Report:
+    """Look once more at what is damaged, while no node can run on it; if one does, nothing is certain."""
+    with at_rest(report.directory) as certain:
+        if certain:
+            return _Inspection(report.directory).report
+    report.certain = False
+    report.findings = [
+        msgspec.structs.replace(finding, remedy=UNCERTAIN) if finding.damage else finding
+        for finding in report.findings
+    ]
+    return report
+
+
+@contextmanager
+def at_rest(directory: str) -> Iterator[bool]:
+    """Tell whether no node uses a directory, and let none begin to until the end."""
+    try:
+        lock = open(f"{directory}/LOCK", "rb")  # noqa: SIM115 - closed below
+    except FileNotFoundError:
+        yield True  # a copy, for example
+        return
+    with lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError:
+            yield False
+        else:
+            yield True
+
+
+class _NoRestart:
+    """Stands for a log that `fit` would drop; nothing is dropped here."""
+
+    def restart(self, index: Index, term: Term) -> Recovered:
+        return Recovered(HardState(term), index + 1, index, ((index, term),))
+
+
+class _Inspection:
+    """One look."""
+
+    def __init__(self, directory: str) -> None:
+        os.listdir(directory)  # a directory that is not there is no finding
+        self._group = f"{directory}/group-0"
+        self.report = report = Report(directory, _holder(f"{directory}/LOCK"), findings=[], left_over=[])
+        self._index = LogIndex()
+        report.meta = self._meta(f"{directory}/META")
+        recovered = self._log(f"{self._group}/wal")
+        state_known = self._state(f"{self._group}/state")
+        if recovered is not None and state_known:
+            self._fit(recovered)
+            self._name_entries(recovered)
+        self._left_overs(directory)
+        kept = f"{self._group}/{DIVERGED}"
+        report.diverged = [f"{kept}/{name}" for name in sorted(OsFiles().list(kept))]
+
+    def _damage(self, error: DataError) -> None:
+        self.report.findings.append(Finding(True, error.path, error.offset, error.problem, error.remedy))
+
+    def _note(self, path: str, problem: str, offset: int | None = None) -> None:
+        self.report.findings.append(Finding(False, path, offset, problem))
+
+    # ------------------------------------------------------------------ META
+
+    def _meta(self, path: str) -> Meta | None:
+        has_log = any(map(is_segment, OsFiles().list(f"{self._group}/wal")))
+        try:
+            data = read_file(path, META_BYTES_MAX + 1)
+        except FileNotFoundError:
+            if has_log:
+                problem = f"the file is missing, and {self._group}/wal holds a log"
+                self._damage(DataError(path, None, problem, RESTORE))
+            else:
+                self._note(path, "there is none: no node has started here")
+            return None
+        try:
+            meta = decode_meta(path, data)
+        except DataError as error:
+            self._damage(error)
+            return None
+        if not has_log and (meta.admitted or meta.cluster_id or meta.met or meta.restored):
+            problem = f"the log that belongs to {path} is missing"
+            self._damage(DataError(f"{self._group}/wal", None, problem, RESTORE))
+        return meta
+
+    # ------------------------------------------------------------------- log
+
+    def _log(self, directory: str) -> Recovered | None:
+        """Replay the log; None when it is damaged."""
+        files = OsFiles()
+        log = self.report.log = LogReport([])
+        meta = self.report.meta
+        names: list[SegmentName] = []
+        end: LogEnd | None = None
+        try:
+            # Before the segments: a running node may go on meanwhile, and the bound must not be newer.
+            end = None if meta is None else read_end(directory, meta.store_id)
+            names = segment_names(files, directory)
+            if meta is not None:
+                check_present(directory, end, names)
+        except DataError as error:
+            self._damage(error)
+            # Show the files nevertheless.
+            for text in filter(is_segment, files.list(directory)):
+                log.segments.append(Segment(text, os.path.getsize(f"{directory}/{text}")))
+            return None
+        if not names:
+            return Recovered()
+        replay = Replay(b"" if meta is None else meta.store_id, self._index)
+        try:
+            if meta is None:
+                log.segments += [Segment(str(n), os.path.getsize(f"{directory}/{n}")) for n in names]
+                return None  # without META the checksums can't be checked
+            recovered = self._replay(directory, names, replay, meta.store_id, log)
+            check_reached(f"{directory}/{names[-1]}", end, replay)
+            return recovered
+        except DataError as error:
+            self._damage(error)
+            return None
+        finally:
+            self._describe(log, replay)
+
+    def _replay(
+        self, directory: str, names: list[SegmentName], replay: Replay, store_id: bytes, log: LogReport
+    ) -> Recovered:
+        log.segments += [Segment(str(name), os.path.getsize(f"{directory}/{name}")) for name in names]
+        for name, segment in zip(names, log.segments, strict=True):
+            path = f"{directory}/{name}"
+            data = read_file(path)
+            header = check_header(path, name, store_id, data)
+            before = max(replay.batch, header.batch)
+            replay.feed(path, header, data, newest=name is names[-1])
+            segment.batches, segment.used, segment.examined = replay.batch - before, replay.end, True
+        if replay.torn:
+            problem = (
+                "the newest batch is incomplete; it was never acknowledged, and the next start cuts it"
+                if self.report.process is None
+                else "the newest batch is incomplete; the running node may be writing it"
+            )
+            self._note(f"{directory}/{names[-1]}", problem, replay.end)
+        recovered = replay.finish()
+        if recovered.memberships:
+            log.configuration = decode_configuration(payload_of(recovered.memberships[-1]))
+        return recovered
+
+    def _describe(self, log: LogReport, replay: Replay) -> None:
+        """Note what the log adds up to, as far as it was understood."""
+        index = replay.index
+        log.first_index, log.last_index = max(index.first_index, replay.mark.index + 1), index.last_index
+        log.terms, log.batch = replay.terms, replay.batch
+        log.hard_state, log.mark = replay.hard_state, replay.mark
+        places = {os.path.basename(path): (first, last) for path, first, last in index.places()}
+        for segment in log.segments:
+            first, last = places.get(segment.name, (1, 0))
+            if first <= last:
+                segment.first_index, segment.last_index = first, last
+                segment.first_term, segment.last_term = _term(log.terms, first), _term(log.terms, last)
+
+    def _name_entries(self, recovered: Recovered) -> None:
+        log, start, directory = self.report.log, self.report.start, f"{self._group}/wal"
+        if log is None or start is None:
+            return
+        first = max(start.commit + 1, recovered.first_index)
+        last = min(recovered.last_index, first + TAIL_MAX - 1)
+        try:
+            log.verdicts = [found for entry in recovered.appliers if (found := verdict_of(entry))]
+            log.tail = [summarize(entry) for entry in read_entries(directory, self._index, first, last)]
+        except DataError as error:
+            self._damage(error)
+        except (LocalFault, ProtocolError) as error:
+            self._damage(DataError(directory, None, str(error), REPLACE))
+
+    # ----------------------------------------------------------------- state
+
+    def _state(self, directory: str) -> bool:
+        """Look at the state; False when it can't be read."""
+        pointer = f"{directory}/{POINTER}"
+        names = OsFiles().list(directory)
+        try:
+            data = read_file(pointer, POINTER_BYTES_MAX) if POINTER in names else None
+            current = read_pointer(pointer, data, names)
+        except DataError as error:
+            self._damage(error)
+            return False
+        if data is None:
+            return True  # the first start makes it
+        state = self.report.state = StateReport(current.path, current.installed)
+        try:
+            with open_state(current) as store:
+                state.bookkeeping = bookkeeping = None if store is None else store.bookkeeping
+                sizes = [entry.stat().st_size for entry in os.scandir(current.path) if entry.is_file()]
+                state.files, state.size = len(sizes), sum(sizes)
+        except DataError as error:
+            self._damage(DataError(current.path, None, error.problem, error.remedy))
+            return False
+        except LocalFault as error:
+            remedy = "Start the version of BalsaDB that wrote it"
+            self._damage(DataError(current.path, None, str(error), remedy))
+            return False
+        except FileNotFoundError:
+            return True
+        if bookkeeping is not None and bookkeeping.configuration:
+            state.configuration = decode_configuration(bookkeeping.configuration)
+        return True
+
+    def _fit(self, recovered: Recovered) -> None:
+        state = self.report.state
+        bookkeeping = None if state is None else state.bookkeeping
+        installed = 0 if state is None else state.installed
+        try:
+            begun = fit(_NoRestart(), recovered, f"{self._group}/wal", bookkeeping, installed)
+        except DataError as error:
+            self._damage(error)
+            return
+        index = 0 if bookkeeping is None else bookkeeping.index
+        newest = None if state is None else state.configuration
+        if begun.memberships:
+            newest = decode_configuration(payload_of(begun.memberships[-1]))
+        self.report.start = Start(
+            last_index=begun.last_index,
+            last_term=begun.terms[-1][1] if begun.terms else 0,
+            commit=max(begun.hard_state.commit, index),
+            configuration=newest,
+            stateless=index < begun.first_index - 1,
+        )
+        if index < recovered.first_index - 1:
+            problem = f"the state ends at entry {index} and the log begins at {recovered.first_index}"
+            path, meta = f"{self._group}/state", self.report.meta
+            if meta is not None and not (meta.joined or "," in meta.cluster_text):  # the only member
+                self._damage(DataError(path, None, problem, "Put the state back: no other node has it"))
+            else:
+                self._note(path, problem + "; the node fetches the state from the others")
+        elif index > recovered.last_index:
+            self._note(
+                f"{self._group}/wal", f"the next start drops the log: the state of entry {index} replaces it"
+            )
+
+    # ------------------------------------------------------------- left over
+
+    def _left_overs(self, directory: str) -> None:
+        files = OsFiles()
+        left = [
+            f"{directory}/{name}" for name in ("META.tmp", "restoring") if files.exists(f"{directory}/{name}")
+        ]
+        wal, states = f"{self._group}/wal", f"{self._group}/state"
+        left += [f"{wal}/{name}" for name in files.list(wal) if name.endswith(".tmp")]
+        current = "" if self.report.state is None else os.path.basename(self.report.state.path)
+        left += [
+            f"{states}/{name}"
+            for name in files.list(states)
+            if name not in (POINTER, current) and not (name == "1" and not current)
+        ]
+        for name in ("incoming", "outgoing"):
+            left += [f"{self._group}/{name}/{inner}" for inner in files.list(f"{self._group}/{name}")]
+        self.report.left_over = left
+
+
+def _term(terms: tuple[tuple[Index, Term], ...], index: Index) -> Term:
+    return next((term for first, term in reversed(terms) if first <= index), 0)
+
+
+def _holder(path: str) -> int | None:
+    """Return the process that holds the lock at `path`, where the system tells; taking it could disturb.
+
+    A node that starts in the very moment in which a lock is tried would take it for another node's.
+    """
+    try:
+        inode = os.stat(path).st_ino
+        with open("/proc/locks") as locks:
+            for line in locks:
+                words = line.split()
+                if words[1] == "FLOCK" and words[3] == "WRITE" and words[5].rpartition(":")[2] == str(inode):
+                    return int(words[4])
+    except (OSError, IndexError, ValueError):
+        pass
+    return None

@@ -1,0 +1,165 @@
+"""Reading a node's data without touching it: the state on disk, and the keys as of the last committed entry.
+
+RocksDB and its wrapper write small files even when they only read. So a state is opened through a directory
+of links, which takes those writes and is removed afterwards. Its tables are held open meanwhile: a node that
+runs may remove them.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from typing import Final
+
+from balsadb.errors import DataError, LocalFault
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.state.faults import EntryFailed, Fault
+from balsadb.raft.configuration import decode_configuration
+from balsadb.raft.entry import decode_entry, payload_of
+from balsadb.raft.options import Recovered
+from balsadb.raft.types import Entry, Index, NodeId
+from balsadb.replica.appliers import verdicts_in
+from balsadb.replica.entries import apply_entry
+from balsadb.storage.directory.meta import Meta
+from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.space import open_whole
+from balsadb.storage.state.links import link_state
+from balsadb.storage.state.rocksdb import Current, StateStore, files_max
+from balsadb.storage.wal.index import LogIndex
+from balsadb.storage.wal.log import check_header, segment_names
+from balsadb.storage.wal.log_end import NAME, LogEnd, check_present, check_reached, decode_end
+from balsadb.storage.wal.recovery import REPLACE, Replay
+
+READ_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Bytes of entries that are looked up at a time."""
+
+
+class StoredEntryFailed(LocalFault):
+    """An entry of a stopped node's log has raised."""
+
+    def __init__(self, failure: EntryFailed) -> None:
+        super().__init__(f"{failure}\n{failure.fault.traceback}")
+        self.fault: Fault = failure.fault
+
+
+def read_file(path: str, bytes_max: int = -1) -> bytes:
+    """Read a file, or its beginning, without the right or the wish to write it."""
+    with open_whole(path) as file:
+        return file.read(bytes_max)
+
+
+def read_end(directory: str, store_id: bytes) -> LogEnd | None:
+    """Read how far the log in `directory` certainly reached. Raises DataError when that can't be trusted."""
+    path = f"{directory}/{NAME}"
+    try:
+        data = read_file(path)
+    except FileNotFoundError:
+        return None
+    return decode_end(path, data, store_id)[1]
+
+
+@contextmanager
+def open_state(current: Current | None) -> Iterator[StateStore | None]:
+    """Open a state for reading, leaving its directory as it is. None: there is none.
+
+    Raises DataError when it is damaged, or when a node that runs has gone on from it.
+    """
+    if current is None or not os.path.exists(f"{current.path}/CURRENT"):
+        yield None
+        return
+    with tempfile.TemporaryDirectory(prefix="balsadb-view-") as view, ExitStack() as held:
+        left = files_max()
+
+        def link(source: str, target: str) -> None:
+            nonlocal left
+            path = os.path.abspath(source)
+            if left and sys.platform == "linux":
+                left -= 1
+                path = f"/proc/self/fd/{held.enter_context(open_whole(source)).fileno()}"
+            os.symlink(path, target)
+
+        link_state(current.path, view, link)
+        store = StateStore(view, read_only=True, name=current.path)
+        try:
+            yield store
+        finally:
+            store.close()
+
+
+@contextmanager
+def committed_machine(
+    group: str, meta: Meta, current: Current | None, *, whole_log: bool = False
+) -> Iterator[StateMachine]:
+    """Yield the state machine as of the last entry that this node knows to be committed, or with `whole_log`
+    as if all were.
+
+    `group` is the directory of the Raft group. Raises DataError when log or state can't be trusted.
+    """
+    with open_state(current) as store:
+        bookkeeping = None if store is None else store.bookkeeping
+        directory = f"{group}/wal"
+        index = LogIndex()
+        recovered = replay_log(directory, meta.store_id, index)
+        machine = StateMachine(first_members(meta, recovered), store, bookkeeping)
+        first, skips = machine.applied_index + 1, verdicts_in(recovered.appliers)
+        last = recovered.last_index if whole_log else recovered.hard_state.commit
+        for entry in read_entries(directory, index, first, last):
+            apply_stored(machine, entry, skips)
+        yield machine
+
+
+def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
+    """Return whose payloads count before the first configuration that the state or the log holds (rule P5).
+
+    A node that joined later knows no initial members: for it they are all that ever were members.
+    """
+    if not meta.joined:
+        return tuple(int(part.partition("=")[0]) for part in meta.cluster_text.split(","))
+    if not recovered.memberships:
+        return ()
+    newest = decode_configuration(payload_of(recovered.memberships[-1]))
+    return tuple(sorted({*newest.everyone(), *newest.removed}))
+
+
+def replay_log(directory: str, store_id: bytes, index: LogIndex) -> Recovered:
+    """Read the log in `directory`, and note in `index` where its entries are."""
+    replay = Replay(store_id, index)
+    end = read_end(directory, store_id)
+    names = segment_names(OsFiles(), directory)
+    check_present(directory, end, names)
+    for name in names:
+        path = f"{directory}/{name}"
+        data = read_file(path)
+        replay.feed(path, check_header(path, name, store_id, data), data, newest=name is names[-1])
+    if not names:
+        return Recovered()
+    recovered = replay.finish()
+    check_reached(f"{directory}/{names[-1]}", end, replay)
+    return recovered
+
+
+def read_entries(directory: str, index: LogIndex, first: Index, last: Index) -> Iterator[Entry]:
+    """Yield the entries from `first` to `last`. Raises DataError when one is not there."""
+    while first <= last:
+        extent = index.locate(first, last, READ_BYTES_MAX)
+        if extent is None:
+            raise DataError(directory, None, f"entry {first} is not there", REPLACE)
+        with open_whole(extent.path) as file:
+            for offset, length in zip(extent.offsets, extent.lengths, strict=True):
+                file.seek(offset)
+                yield decode_entry(file.read(length))
+        first += len(extent.offsets)
+
+
+def apply_stored(machine: StateMachine, entry: Entry, skips: Mapping[Index, tuple[int, ...]]) -> None:
+    """Apply an entry of a stopped node, without what the verdicts in its log say to skip.
+
+    Raises StoredEntryFailed when it fails.
+    """
+    try:
+        apply_entry(machine, entry, skips.get(entry.index, ()))
+    except EntryFailed as failure:
+        raise StoredEntryFailed(failure) from failure

@@ -1,0 +1,1 @@
+"""The state on disk, in RocksDB, and snapshots of it."""

@@ -1,0 +1,118 @@
+"""A checkpoint on its way into RocksDB: batches that are small, because each holds Python's lock while it is
+taken.
+
+The event loop puts them together in slices, and a worker thread makes them count, all of them or none
+(`StateStore.write`, rule C1).
+
+Keys on disk begin with a byte that says what they are:
+
+    d<key>   a record of database 0: revision, deadline if there is one, value
+    e<name>  one of another database, or a page of a collection; its name without the beginning (`kv.store.key_encoding`)
+    m        the bookkeeping
+    s<id>    a session
+    x<hint>  nothing: a hint, which is a deadline, big endian, and the key that is due then
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from rocksdict import WriteBatch
+
+from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, Range, quoted, unquoted
+
+RECORD: Final = b"d"
+NAMED_RECORD: Final = b"e"
+RECORDS_END: Final = b"f"
+BOOKKEEPING: Final = b"m"
+SESSION: Final = b"s"
+SESSIONS_END: Final = b"t"
+HINT: Final = b"x"
+HINTS_END: Final = b"y"
+
+PART_BYTES: Final = 32 * 1024
+"""A batch ends with the change that exceeds this size. RocksDB takes it within a tenth of a millisecond."""
+CHANGE_BYTES: Final = 64
+"""Bytes that a change counts for besides its value."""
+
+
+def stored_key(name: bytes) -> bytes:
+    """Return the key on disk of a record's name. The order stays the same."""
+    if name < FIRST_OTHER:
+        return RECORD + name
+    return NAMED_RECORD + name[len(NAMED) :] if name >= NAMED else RECORD + unquoted(name)
+
+
+def stored_name(key: bytes) -> bytes:
+    """Return the name of a record by its key on disk."""
+    return NAMED + key[1:] if key.startswith(NAMED_RECORD) else quoted(key[1:])
+
+
+class CheckpointBatch:
+    """The content of one checkpoint."""
+
+    __slots__ = ("_into", "_left", "parts", "size")
+
+    def __init__(self) -> None:
+        """Begin with nothing."""
+        self.parts: list[WriteBatch] = []
+        """In the order in which they must be taken."""
+        self.size = 0
+        """Bytes of all, about."""
+        self._begin_part()
+
+    def _begin_part(self) -> None:
+        self._into = WriteBatch(raw_mode=True)
+        self._left = PART_BYTES
+        self.parts.append(self._into)
+
+    def _count(self, size: int) -> None:
+        size += CHANGE_BYTES
+        self.size += size
+        self._left -= size
+        if self._left <= 0:
+            self._begin_part()
+
+    def clear(self) -> None:
+        """Take all keys and hints away that are there: two range deletions. Comes first."""
+        self._into.delete_range(RECORD, RECORDS_END)
+        self._into.delete_range(HINT, HINTS_END)
+
+    def put(self, key: bytes, record: bytes) -> None:
+        """Set a key to an encoded record."""
+        self._into[stored_key(key)] = record
+        self._count(len(record))
+
+    def remove(self, key: bytes) -> None:
+        """Take a key away, present or not."""
+        del self._into[stored_key(key)]
+        self._count(0)
+
+    def bookkeeping(self, data: bytes) -> None:
+        """Replace the bookkeeping."""
+        self._into[BOOKKEEPING] = data
+        self._count(len(data))
+
+    def put_session(self, id: bytes, data: bytes) -> None:
+        """Set a session."""
+        self._into[SESSION + id] = data
+        self._count(len(data))
+
+    def remove_session(self, id: bytes) -> None:
+        """Take a session away, present or not."""
+        del self._into[SESSION + id]
+        self._count(0)
+
+    def hint(self, hint: bytes, present: bool) -> None:
+        """Set a hint at when a key is due, or take it away, present or not."""
+        if present:
+            self._into[HINT + hint] = b""
+        else:
+            del self._into[HINT + hint]
+        self._count(0)
+
+    def drop(self, ranges: Sequence[Range]) -> None:
+        """Take ranges of names away, whatever else the checkpoint says of them. Comes last."""
+        for first, end in ranges:
+            self._into.delete_range(stored_key(first), stored_key(end))

@@ -1,0 +1,538 @@
+"""The state on disk: RocksDB, to which each checkpoint adds a table (`checkpoint_batch`).
+
+    group-0/state/CURRENT     name of the directory in use, and the index at which it was installed (0: it was
+                              not); replaced in one step (rule C4)
+    group-0/state/<name>/     a RocksDB
+    group-0/diverged/<index>/ one that was replaced because it differed from the majority's (rule S10)
+
+RocksDB needs no log of its own: after a crash it holds the newest checkpoint that was written, whole, and the
+entries behind it are applied again from the Raft log (rule C1).
+
+RocksDB works on its own files, not through `Files`; a simulated node has `sim.env.state` in its place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import resource
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeVar
+
+from rocksdict import (
+    AccessType,
+    BlockBasedOptions,
+    Cache,
+    DBCompressionType,
+    Options,
+    Rdict,
+    WriteBatch,
+    WriteOptions,
+)
+
+from balsadb.errors import DataError, LocalFault
+from balsadb.kv.store.key_encoding import is_page
+from balsadb.kv.store.metadata import Bookkeeping, decode_bookkeeping
+from balsadb.kv.store.patches import read_records, whole_records
+from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.raft.types import Index
+from balsadb.storage.io.failures import STATE_REMEDY, failure, state_failure
+from balsadb.storage.io.files import Files
+from balsadb.storage.io.space import SpaceKeeper
+from balsadb.storage.io.writeback import HANDED_BYTES, Writeback
+from balsadb.storage.state.checkpoint_batch import (
+    BOOKKEEPING,
+    HINT,
+    HINTS_END,
+    NAMED_RECORD,
+    RECORD,
+    RECORDS_END,
+    SESSION,
+    SESSIONS_END,
+    CheckpointBatch,
+    stored_key,
+    stored_name,
+)
+from balsadb.storage.state.links import TABLE, link_state
+
+POINTER = "CURRENT"
+POINTER_BYTES_MAX = 64
+DIVERGED = "diverged"
+DIVERGED_KEPT = 2
+"""States that are kept there, the newest ones."""
+BLOCK_CACHE_BYTES = 32 * 1024 * 1024
+"""RocksDB's memory for blocks of its files, by default."""
+NEXT_CHECKPOINT = "next-cut"
+"""Name of a file that older versions made for each checkpoint, and that one may have left behind."""
+PART_REST_SECONDS = 0.0001
+"""Pause after each part of a checkpoint."""
+CHECKPOINTS_MERGED = 16
+"""Checkpoints that are merged into the rest at a time. That may read and write all of the state: with a
+million keys, 8 at a time cost nearly twice as much, and 4 six times. But a look for a key on disk has to ask
+each."""
+CHECKPOINTS_UNMERGED_SLOW = 48
+CHECKPOINTS_UNMERGED_MAX = 64
+"""With this many checkpoints to merge RocksDB is behind, and the next one waits."""
+FILE_BYTES = 8 * 1024 * 1024
+"""Length of the files that RocksDB merges checkpoints into. It syncs each when it is full, and the log's
+syncs wait behind that: with 64 MiB, its own default, some clients waited for 150 ms."""
+STATE_FILES_MIN, STATE_FILES_MAX = 256, 4096
+"""Files that a state may keep open, where the system allows the process few or many."""
+STATE_FILES_SHARE = 1 / 8
+"""Between them it is this part of what the process may have open."""
+SPACE_FILES_SHARE = 1 / 4
+"""This part of them is open a second time, so that its space goes back bit by bit when it is removed."""
+TABLE_FORMAT = 6
+"""Of RocksDB's tables, by its own numbers. Its later versions write a newer one unless they are told, and a
+cluster that is upgraded sends such tables to nodes that don't know it yet."""
+BLOOM_BITS = 10
+"""Bits a key of the filters that save reading for absent keys; one in a hundred slips through."""
+MERGED_BYTES_MAX = 800 * 1024 * 1024
+"""Bytes that are merged per second at most, and a twentieth of it when that is enough, which RocksDB finds
+out. At full speed merging took half a processor and all of the disk, for seconds."""
+MERGED_SLICE_US = 10_000
+MERGED_FAIRNESS = 10
+"""RocksDB's own value: one in ten requests of the less urgent kind goes first."""
+
+MERGING_NICER = 10
+"""The threads that merge checkpoints are nicer than the event loop by this much: where all processors are
+busy they get a tenth of one instead of half. With 19 they got next to nothing and fell seconds behind."""
+
+COPIES_TRIED = 5
+"""A copy fails when RocksDB merges the tables of a merging before all are linked, which takes it seconds."""
+
+STALL_SECONDS = 0.05
+"""Pause before a RocksDB that is behind with its work is asked again."""
+STALLED = "Write stall"
+"""What it says then."""
+CHECKPOINT_BYTES_MAX = 1 << 34
+"""With more in memory RocksDB would begin to write on its own, perhaps only a part of a checkpoint."""
+KEYS_AT_ONCE = 8
+"""Keys that are looked up in one call. RocksDB returns all their values, and each may have 8 MiB."""
+SLICE_BYTES = 4 * 1024 * 1024
+"""Keys and values that a slice of keys passes by before it ends, however few keys it has."""
+_THREADS = "/proc/self/task"
+_ROCKSDB = b"rocksdb:"
+"""With that the names of its threads begin."""
+
+_T = TypeVar("_T")
+
+
+def files_max() -> int:
+    """Return how many files a state may keep open."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY:
+        return STATE_FILES_MAX
+    return min(STATE_FILES_MAX, max(STATE_FILES_MIN, int(soft * STATE_FILES_SHARE)))
+
+
+def is_record(key: bytes) -> bool:
+    """Tell whether a key on disk is that of a record."""
+    return key.startswith((RECORD, NAMED_RECORD))
+
+
+class StateStore:
+    """An open state directory. Reads on the event loop, everything else in worker threads."""
+
+    def __init__(
+        self,
+        path: str,
+        *,
+        read_only: bool = False,
+        block_cache_bytes: int = BLOCK_CACHE_BYTES,
+        name: str | None = None,
+    ) -> None:
+        """Open the RocksDB at `path`, making it when there is none.
+
+        Raises DataError when it is damaged, StorageError when the system refuses something. With `read_only`
+        no byte in the directory changes, and it must be there. `name` is what messages call the directory.
+        """
+        self.path = path
+        self._name = name or path
+        access = AccessType.read_only() if read_only else AccessType.read_write()
+        # The keys' family is named, since of a database that is there rocksdict takes the options of families
+        # that are not from a file in it, which knows neither the cache nor the filters.
+        self._options = options = _options(block_cache_bytes)
+        self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
+        _stand_back()
+        self._write_options = how = WriteOptions()
+        how.disable_wal = how.no_slowdown = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
+        self._writing = threading.Lock()
+        self._whole = True
+        """False while a part of a checkpoint is in RocksDB's memory."""
+        if not read_only:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(f"{path}/{NEXT_CHECKPOINT}")
+        self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
+        self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
+
+    @property
+    def bookkeeping(self) -> Bookkeeping | None:
+        """The bookkeeping of the newest checkpoint; None when there was none."""
+        data = self._do("read", lambda: self._database.get(BOOKKEEPING))
+        return None if data is None else decode_bookkeeping(data)
+
+    # ------------------------------------------------------------------ reads
+
+    def get(self, key: bytes, /) -> Record | None:
+        """Return the record of a key, or None."""
+        if is_page(key):
+            return self.get_many([key])[0]
+        data = self._do("read", lambda: self._database.get(stored_key(key)))
+        return None if data is None else decode_record(data)
+
+    def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Return the records of keys, in their order. Other threads run meanwhile (rule R5)."""
+        return read_records(keys, self._find)
+
+    def count_present(self, keys: Sequence[bytes]) -> int:
+        """Return how many of the keys are there."""
+        starts = range(0, len(keys), KEYS_AT_ONCE)
+        return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
+
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        found: list[bytes | None] | None
+        found = self._do("read", lambda: self._database.get([stored_key(key) for key in keys]))
+        return found or []
+
+    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+        """Yield all records in the order of their keys' bytes, as of the beginning."""
+        for name, data in self._records():
+            yield name, decode_record(data)
+
+    def _records(self) -> Iterator[tuple[bytes, bytes]]:
+        return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
+
+    def sessions(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all sessions, encoded, by their ids."""
+        for key, value in self._range(SESSION, SESSIONS_END):
+            yield key[len(SESSION) :], value
+
+    def _range(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        cursor = self._do("read", self._database.iter)
+        cursor.seek(first)
+        while cursor.valid():
+            key = cursor.key()
+            if key >= end:
+                break
+            yield key, cursor.value()
+            cursor.next()
+        self._do("read", cursor.status)  # a damaged block ends the loop as if there were no more
+
+    def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
+        """Return keys from `start` on, each with its deadline or 0, and where to go on; None at the end."""
+        found: list[tuple[bytes, int]] = []
+        cursor = self._do("read", self._database.iter)
+        cursor.seek(stored_key(start))
+        size = 0
+        then: bytes | None = None
+        while cursor.valid():
+            key = cursor.key()
+            if key >= RECORDS_END:
+                break
+            if len(found) == count or size > SLICE_BYTES:
+                then = stored_name(key)
+                break
+            record = cursor.value()
+            size += len(key) + len(record)
+            found.append((stored_name(key), decode_deadline(record)))
+            cursor.next()
+        self._do("read", cursor.status)
+        return found, then
+
+    def last_key(self, end: bytes) -> bytes | None:
+        """Return the greatest key before `end`, or None."""
+        cursor = self._do("read", self._database.iter)
+        cursor.seek_for_prev(stored_key(end))
+        if cursor.valid() and cursor.key() == stored_key(end):
+            cursor.prev()
+        key = cursor.key() if cursor.valid() else None
+        self._do("read", cursor.status)
+        return stored_name(key) if key is not None and is_record(key) else None
+
+    def hints(self, start: bytes, count: int) -> list[bytes]:
+        """Return up to `count` hints from `start` on, in their order."""
+        found: list[bytes] = []
+        cursor = self._do("read", self._database.iter)
+        cursor.seek(HINT + start)
+        while len(found) < count and cursor.valid():
+            key = cursor.key()
+            if key >= HINTS_END:
+                break
+            found.append(key[len(HINT) :])
+            cursor.next()
+        self._do("read", cursor.status)
+        return found
+
+    def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all records encoded and by their keys on disk, in the order of those.
+
+        Only those: sessions and bookkeeping belong to this cluster and not to one made of a copy (rule M4).
+        """
+        return ((stored_key(name), data) for name, data in self._records())
+
+    # ------------------------------------------------------------------- checkpoints
+
+    def batch(self) -> CheckpointBatch:
+        """Begin a checkpoint; it is nothing until it is written."""
+        return CheckpointBatch()
+
+    def write(self, checkpoint: CheckpointBatch) -> int:
+        """Let a checkpoint happen, as a whole and durably, and return its bytes. In a worker thread.
+
+        RocksDB has the checkpoint in memory only until all of it goes to the disk as one table. No part of it
+        may get there earlier. So an interrupted process must not close RocksDB, which would write the part
+        that is there. Raises LocalFault, and then nothing more can be written.
+        """
+        with self._writing:
+            self._whole = False
+            _keep_for_ever(self._database)
+            try:
+                for part in checkpoint.parts:
+                    self._take(part)
+                    time.sleep(PART_REST_SECONDS)  # others wait for Python's lock
+                if self._writeback is not None:
+                    self._writeback.look()
+                self._database.flush(True)  # waits without the lock
+            except Exception as error:
+                raise self._refusal("write", error) from error
+            _keep_for_ever(self._database, no_longer=True)
+            self._whole = True
+        _stand_back()
+        if self._writeback is not None:
+            self._writeback.look()
+        return checkpoint.size
+
+    def _take(self, part: WriteBatch) -> None:
+        """Put a part of a checkpoint into RocksDB's memory; wait as long as it is behind with merging."""
+        while True:
+            try:
+                return self._database.write(part, self._write_options)
+            except Exception as error:
+                if STALLED not in str(error):
+                    raise
+                time.sleep(STALL_SECONDS)
+
+    def _is_writing(self) -> bool:
+        """Tell whether RocksDB writes tables now, or soon."""
+        names = ("num-running-compactions", "compaction-pending")
+        return not self._whole or any(self.properties(names).values())
+
+    @property
+    def is_behind(self) -> bool:
+        """Tell whether RocksDB is so far behind with merging that the next checkpoint should wait."""
+        found = self.properties(("is-write-stopped", "actual-delayed-write-rate"))
+        return any(found.values())
+
+    def copy_to(self, path: str) -> StateStore:
+        """Make a copy by hard links, with all checkpoints written so far, at a new directory; return it, to
+        be read.
+
+        In a worker thread. Raises LocalFault.
+        """
+        for attempt in range(1, COPIES_TRIED + 1):
+            try:
+                os.mkdir(path, 0o700)
+                with self._writing:
+                    link_state(self.path, path, os.link)
+            except OSError as error:
+                raise failure("copy the state to", path, error) from error
+            try:
+                copy = StateStore(path, read_only=True)
+                copy._remove_others()
+                return copy
+            except DataError:
+                if attempt == COPIES_TRIED:
+                    raise
+                shutil.rmtree(path)
+        raise AssertionError("unreachable")
+
+    def _remove_others(self) -> None:
+        """Remove tables that are not part of the state: a copy has some that were being made or merged."""
+        ours = {str(file["name"]).lstrip("/") for file in self._database.live_files()}
+        for name in os.listdir(self.path):
+            if name.endswith(TABLE) and name not in ours:
+                os.unlink(f"{self.path}/{name}")
+
+    def close(self) -> None:
+        """Close. In a worker thread: RocksDB waits for its own."""
+        if self._writeback is not None:
+            self._writeback.close()
+        if self._whole:
+            self._database.close()
+        if self._space is not None:
+            self._space.close()
+
+    def size(self) -> int:
+        """Return the bytes that RocksDB's files take."""
+        return sum(int(file["size"]) for file in self._database.live_files())
+
+    def properties(self, names: Sequence[str]) -> dict[str, int]:
+        """Return numbers that RocksDB keeps about itself; one that it does not know is left out.
+
+        For names see the `rocksdb::DB::Properties` of its documentation. A few microseconds each.
+        """
+        values = {name: self._database.property_int_value(f"rocksdb.{name}") for name in names}
+        return {name: value for name, value in values.items() if value is not None}
+
+    def _do(self, what: str, work: Callable[[], _T]) -> _T:
+        """Have RocksDB do something, and turn a failure into the sentence that an operator needs."""
+        try:
+            return work()
+        except Exception as error:
+            raise self._refusal(what, error) from error
+
+    def _refusal(self, what: str, error: Exception) -> LocalFault:
+        return state_failure(what, self._name, str(error).replace(self.path, self._name))
+
+
+def _keep_for_ever(database: Rdict, *, no_longer: bool = False) -> None:
+    """Keep an object alive also when the interpreter ends, which would close it."""
+    change = ctypes.pythonapi.Py_DecRef if no_longer else ctypes.pythonapi.Py_IncRef
+    change(ctypes.py_object(database))
+
+
+def _stand_back() -> None:
+    """Let clients come before the merging of checkpoints. RocksDB begins its threads when it first needs
+    them."""
+    nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + MERGING_NICER
+    with contextlib.suppress(OSError):  # other systems have no such directory, and a thread may have ended
+        for thread in os.listdir(_THREADS):
+            with open(f"{_THREADS}/{thread}/comm", "rb") as file:
+                if file.read(len(_ROCKSDB)) == _ROCKSDB:
+                    os.setpriority(os.PRIO_PROCESS, int(thread), nice)
+
+
+def _options(block_cache_bytes: int) -> Options:
+    options = Options(raw_mode=True)
+    options.create_if_missing(True)
+    options.set_paranoid_checks(True)
+    options.set_level_zero_file_num_compaction_trigger(CHECKPOINTS_MERGED)
+    options.set_level_zero_slowdown_writes_trigger(CHECKPOINTS_UNMERGED_SLOW)
+    options.set_level_zero_stop_writes_trigger(CHECKPOINTS_UNMERGED_MAX)
+    options.set_write_buffer_size(CHECKPOINT_BYTES_MAX)
+    options.set_max_background_jobs(2)
+    # Bit by bit: the log's syncs wait behind whatever else is written.
+    options.set_writable_file_max_buffer_size(HANDED_BYTES)
+    options.set_auto_tuned_ratelimiter(MERGED_BYTES_MAX, MERGED_SLICE_US, MERGED_FAIRNESS)
+    options.set_target_file_size_base(FILE_BYTES)
+    # It would take a quarter of the time of merging, and that of the event loop for each checkpoint.
+    options.set_compression_type(DBCompressionType.none())
+    options.set_level_compaction_dynamic_level_bytes(True)
+    options.set_keep_log_file_num(2)
+    options.set_max_open_files(int(files_max() * (1 - SPACE_FILES_SHARE)))
+    options.set_stats_dump_period_sec(0)
+    table = BlockBasedOptions()
+    table.set_format_version(TABLE_FORMAT)
+    table.set_bloom_filter(BLOOM_BITS, False)
+    table.set_block_cache(Cache(block_cache_bytes))
+    # Beside the block cache and not in it, where data blocks would push them out: with a million keys a look
+    # for a key that is not in memory took 7 us with them inside, and 4 us so. They take about 2 bytes a key.
+    table.set_cache_index_and_filter_blocks(False)
+    options.set_block_based_table_factory(table)
+    return options
+
+
+def make_durable(files: Files, directory: str) -> None:
+    """Make what RocksDB wrote into a closed state durable, whatever it left to the system."""
+    for name in os.listdir(directory):
+        with open(f"{directory}/{name}", "rb") as file:
+            os.fsync(file.fileno())
+    files.sync_directory(directory)
+
+
+class Current(NamedTuple):
+    """The state in use."""
+
+    path: str
+    installed: Index
+    """Its index when it was received from another node; 0 when it grew here."""
+
+
+def read_pointer(path: str, data: bytes | None, names: Iterable[str] = ()) -> Current:
+    """Return which state counts by the pointer at `path`. `data` is its content, None when it is missing.
+
+    `names` are those beside it. Raises DataError when it contradicts them: at a start all states but the one
+    that counts are removed, and a state may be the only copy of everything.
+    """
+    directory = os.path.dirname(path)
+    states = {name for name in names if name.isdigit()}
+    words = b"1 0".split() if data is None else data.split()
+    if len(words) != 2 or not all(word.isdigit() for word in words):
+        problem = "this does not name a state"
+    elif states and (name := words[0].decode()) not in states:
+        found = " and ".join(sorted(states))
+        problem = "it is missing" if data is None else f"it names state {name}"
+        problem += f", and what is there is state {found}"
+    else:
+        return Current(f"{directory}/{words[0].decode()}", int(words[1]))
+    raise DataError(path, 0 if data else None, problem, STATE_REMEDY.format(os.path.dirname(directory)))
+
+
+class StateDirectory:
+    """Which of the state directories counts, and how another one takes its place."""
+
+    def __init__(self, files: Files, path: str, block_cache_bytes: int = BLOCK_CACHE_BYTES) -> None:
+        self.path = path
+        self._files = files
+        self._block_cache_bytes = block_cache_bytes
+
+    def open(self, path: str) -> StateStore:
+        """Open a state to work with."""
+        return StateStore(path, block_cache_bytes=self._block_cache_bytes)
+
+    def current(self) -> Current:
+        """Return which state is in use, making the pointer for a first one when there is none."""
+        files, pointer = self._files, f"{self.path}/{POINTER}"
+        files.make_directories(self.path)
+        names = files.list(self.path)
+        if not files.exists(pointer):
+            first = read_pointer(pointer, None, names)
+            self.switch(os.path.basename(first.path), first.installed)
+        file = files.open(pointer)
+        try:
+            return read_pointer(pointer, file.read(min(file.size, POINTER_BYTES_MAX), 0), names)
+        finally:
+            file.close()
+
+    def fresh(self) -> str:
+        """Return a path for a new state, next to the one in use."""
+        names = [int(name) for name in self._files.list(self.path) if name.isdigit()]
+        return f"{self.path}/{max(names, default=0) + 1}"
+
+    def switch(self, name: str, installed: Index) -> None:
+        """Let another state count from now on, durably (rule C4)."""
+        files, pointer = self._files, f"{self.path}/{POINTER}"
+        temporary = pointer + ".tmp"
+        file = files.open(temporary, create=True)
+        try:
+            file.write([b"%s %d\n" % (name.encode(), installed)], 0)
+            file.sync()
+        finally:
+            file.close()
+        files.rename(temporary, pointer)
+        files.sync_directory(self.path)
+
+    def set_aside(self, store: StateStore, index: Index) -> str:
+        """Keep a state that has diverged for people to look at, durably; return where. In a worker thread."""
+        directory = f"{os.path.dirname(self.path)}/{DIVERGED}"
+        path = f"{directory}/{index}"
+        self._files.make_directories(directory)
+        kept = sorted(int(name) for name in self._files.list(directory) if name.isdigit())
+        for old in {*kept[: 1 - DIVERGED_KEPT], index}:
+            shutil.rmtree(f"{directory}/{old}", ignore_errors=True)
+        store.copy_to(path).close()
+        make_durable(self._files, path)
+        self._files.sync_directory(directory)
+        return path
+
+    def clean(self) -> None:
+        """Remove the states that don't count any more, or never did."""
+        current = os.path.basename(self.current().path)
+        for name in self._files.list(self.path):
+            if name.isdigit() and name != current:
+                shutil.rmtree(f"{self.path}/{name}", ignore_errors=True)

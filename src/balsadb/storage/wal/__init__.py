@@ -1,0 +1,1 @@
+"""The write-ahead log: its format, its segments, and recovery after a crash."""

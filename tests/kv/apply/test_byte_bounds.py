@@ -1,0 +1,120 @@
+"""What is kept of things whose size users choose is bounded in bytes, and not by their number alone."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.protocol.features import AGREED, ROBUST
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX
+from balsadb.kv.state import scan_cursors
+from balsadb.kv.state.scan_cursors import Cursors
+from balsadb.kv.store import cached_store, expiry_index, headers
+from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.expiry_index import Deadlines, make_hint
+from balsadb.kv.store.headers import Headers
+from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.lua.runtime import patterns
+
+MIB = 1024 * 1024
+
+
+def at_level(fed, level: int) -> None:
+    fed.batch(*([RAISE_LEVEL, b"%d" % one] for one in AGREED if one <= level))
+
+
+def long_key(number: int, size: int = KEY_BYTES_MAX) -> bytes:
+    return (b"%06d" % number).ljust(size, b"k")
+
+
+def test_cursors_of_long_keys():
+    table = Cursors()
+    given = [table.cursor(long_key(number)) for number in range(200)]
+    known = [cursor for cursor in given if len(table.position(cursor)) == KEY_BYTES_MAX]
+    assert known == given[-scan_cursors.POSITIONS_BYTES_MAX // KEY_BYTES_MAX :]
+
+
+def test_headers_of_long_keys():
+    kept = Headers()
+    for number in range(600):
+        kept.add(long_key(number), (b"v" * 300, 1, 0))
+        assert sum(map(len, kept.cells)) <= headers.HEADERS_BYTES_MAX + KEY_BYTES_MAX
+    assert long_key(599) in kept.cells
+
+
+def test_hints_of_long_keys_leave_memory_and_are_found_when_they_are_due():
+    base = MemoryBase()
+    index = Deadlines(base)
+    hints = [make_hint(1 + number, long_key(number, 4_096)) for number in range(4_000)]
+    for hint in hints:
+        index.set(hint)
+    base.hint_set.update(index.freeze())
+    index.written()
+    assert sum(map(len, index.known_due(10_000, len(hints)))) <= expiry_index.NEAR_BYTES_MAX
+    found: list[bytes] = []
+    while due := index.due(10_000, EXPIRED_PER_ENTRY_MAX):
+        assert len(due) == EXPIRED_PER_ENTRY_MAX
+        found += due
+        for hint in due:
+            index.drop(hint)
+    assert found == hints
+
+
+def test_repeated_clearing_of_few_large_values_has_to_wait_for_memory():
+    store, value = DeltaStore(MemoryBase(), 0, 0), bytes(MIB)
+    for turn in range(1, 4):
+        for number in range(cached_store.CHANGES_BYTES_ABOUT // MIB * 2 // 5):
+            store.put(b"%d" % number, (value, turn, number))
+        store.clear()
+        assert store.discarded.leaving == (turn < 3)
+    while store.trim():
+        pass
+    assert store.discarded.bytes == 0
+
+
+def test_a_long_pattern_of_a_script_is_not_cached(fed):
+    at_level(fed, ROBUST)
+    patterns._read.cache_clear()
+    for size, cached in ((1_000, 0), (10, 1)):
+        assert fed.do([b"EVAL", b"return string.match('b', ARGV[1])", b"0", b"a." * size]) is None
+        assert patterns._read.cache_info().currsize == cached
+
+
+@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize(
+    "command", ["EXPIRE {} 100", "HSETNX {} other v", "RENAME {0} to{0}", "COPY {0} to{0}"]
+)
+def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_on(fed, command, level):
+    at_level(fed, level)
+    value = bytes(MIB)
+    for number in range(70):
+        fed.do([b"HSET", b"%d" % number, b"field", value])
+    replies = fed.batch(*(command.format(number) for number in range(70)))
+    done = sum(not str(reply).startswith("-TRYAGAIN") for reply in replies)
+    assert done in ((63, 64) if level >= ROBUST else (70,))
+
+
+def test_it_counts_once_in_an_entry(fed):
+    at_level(fed, ROBUST)
+    fed.do([b"HSET", b"h", b"field", bytes(MIB)])
+    assert fed.batch(*["EXPIRE h 100"] * 100) == [1] * 100
+
+
+def test_an_element_is_moved_as_a_whole_or_not_at_all_when_the_entry_is_nearly_full(fed):
+    at_level(fed, ROBUST)
+    fed.do([b"RPUSH", b"from", bytes(MIB)])
+    filling = [f"SETRANGE {number} {MIB // 2 - 100} x" for number in range(125)]
+    assert fed.batch(*filling, "LMOVE from to LEFT LEFT")[-1].startswith("-TRYAGAIN")
+    assert (fed.read("LLEN from"), fed.read("LLEN to")) == (1, 0)
+
+
+@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("command", ["HEXPIRE h 1000", "HPERSIST h"])
+def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(fed, command, level):
+    at_level(fed, level)
+    fields, value = [str(number) for number in range(70)], bytes(MIB)
+    for field in fields:
+        fed.batch([b"HSET", b"h", field.encode(), value], f"HEXPIRE h 500 FIELDS 1 {field}")
+    assert fed.do(f"{command} FIELDS 2 0 1") == [1, 1]
+    reply = fed.do(f"{command} FIELDS 68 {' '.join(fields[2:])}")
+    assert reply[:9] == ("-TRYAGAIN" if level >= ROBUST else [1] * 9)

@@ -1,0 +1,34 @@
+"""Fields of a hash that expire."""
+
+from __future__ import annotations
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.kv.protocol.reply import Mapping, Reply
+
+
+def at(machine: StateMachine, time_ms: int, *commands: str) -> list[Reply]:
+    index = machine.applied_index + 1
+    batch = [command.encode().split() for command in commands]
+    payload = encode_batch(1, 1, index, [[RAISE_LEVEL, b"%d" % TYPES], *batch])
+    return machine.apply_commands(index, 1, time_ms, payload).replies[1:]
+
+
+def test_a_field_is_there_until_its_moment() -> None:
+    machine = StateMachine([1])
+    assert at(machine, 1_000, "HSET h a 1 b 2", "HEXPIREAT h 5 FIELDS 2 a c") == [2, [1, -2]]
+    assert at(machine, 4_999, "HEXPIRETIME h FIELDS 3 a b c", "HLEN h") == [[5, -1, -2], 2]
+    assert at(machine, 5_000, "HGETALL h", "HPEXPIRE h 1 FIELDS 1 b") == [Mapping([(b"b", b"2")]), [1]]
+    assert at(machine, 5_001, "EXISTS h") == [0]
+
+
+def test_a_field_that_is_due_does_not_count_before_it_is_removed() -> None:
+    machine = StateMachine([1])
+    earlier = [f"SET key{number} value PXAT 2000" for number in range(2 * EXPIRED_PER_ENTRY_MAX)]
+    at(machine, 1_000, *earlier, "HSET h a 1 b 2", "HEXPIREAT h 5 FIELDS 1 a")
+    replies = at(machine, 5_000, "HLEN h", "HGET h a", "HKEYS h", "HRANDFIELD h -3")
+    assert replies == [1, None, [b"b"], [b"b"] * 3]
+    assert machine.store.value(b"h").count == 2

@@ -1,0 +1,77 @@
+"""A script's step count is a replicated format: it decides whether the script ends, and `os.clock` shows it.
+
+`steps/level_3.txt` has the numbers of release 0.3.0. The numbers of a released level never change.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from balsadb.kv.commands.scripting import DIRECT
+from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.types import btree
+from kv.script_steps import Meter, measure_again
+
+
+def golden(level: int) -> list[str]:
+    return (Path(__file__).parents[1] / "steps" / f"level_{level}.txt").read_text().splitlines()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", [TYPES, ROBUST])
+def test_scripts_take_the_steps_of_their_feature_level(level):
+    assert measure_again(level, golden(level)) == golden(level)
+
+
+@pytest.mark.parametrize("level", [TYPES, ROBUST])
+def test_every_command_of_scripts_has_a_pinned_price(level):
+    pinned = {line.split()[3].encode() for line in golden(level)}
+    assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned
+
+
+@pytest.mark.slow
+@pytest.mark.patches
+@pytest.mark.parametrize(
+    ("leaf", "branch", "size"), [(23, 17, 3_000), pytest.param(500, 300, 100_000, marks=pytest.mark.long)]
+)
+def test_the_size_of_pages_changes_nothing_at_level_4(monkeypatch, leaf, branch, size):
+    for name, value in ("LEAF_ITEMS", leaf), ("BRANCH_ITEMS", branch), ("NODE_BYTES", size):
+        monkeypatch.setattr(btree, name, value)
+    assert measure_again(ROBUST, golden(ROBUST)) == golden(ROBUST)
+    ranges = [line for line in golden(TYPES) if "LRANGE" in line]
+    assert measure_again(TYPES, ranges) != ranges
+
+
+def test_a_command_with_the_same_reply_has_the_same_price_on_keys_of_any_size():
+    prices: dict[tuple[str, str], set[str]] = {}
+    for line in golden(ROBUST):
+        price, _, reply, case = line.split(maxsplit=3)
+        prices.setdefault((case.replace("+", ""), reply), set()).add(price)
+    assert len(prices) < len(golden(ROBUST)) - 100
+    assert {case: found for case, found in prices.items() if len(found) > 1} == {}
+
+
+@pytest.fixture(scope="module")
+def meter() -> Meter:
+    return Meter(ROBUST)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "command",
+    [
+        "LPOS list++ none",
+        "LREM list++ 0 none",
+        pytest.param("BITCOUNT string++", marks=pytest.mark.long),
+        pytest.param("SINTERCARD 2 set++ set++", marks=pytest.mark.long),
+        "PFCOUNT sketch",
+    ],
+)
+def test_a_loop_of_commands_with_a_small_reply_and_much_work_ends(meter, command):
+    source = b"while true do pcall(redis.pcall, unpack(ARGV)) end"
+    [reply] = meter.run([b"EVAL", source, b"0", *command.encode().split()])
+    assert reply.text.startswith(
+        b"ERR script ended because its commands looked at more than 1000000 elements"
+    )

@@ -1,0 +1,171 @@
+"""Streams and their groups, where Redis' own tests look closely."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.store.pages import decode_page
+
+INVALID = "-ERR Invalid stream ID specified as stream command argument"
+
+
+def fill(fed, key, count):
+    for number in range(1, count + 1):
+        fed.do(f"XADD {key} {number}-0 f v")
+
+
+def described(fed, key="s", group=0):
+    """Return what XINFO STREAM FULL says of a group."""
+    return fed.read(f"XINFO STREAM {key} FULL")[b"groups"][group]
+
+
+@pytest.mark.parametrize(
+    ("words", "left"),
+    [
+        ("MAXLEN ~ 230", 250),
+        ("MAXLEN ~ 200", 250),
+        ("MAXLEN ~ 0 LIMIT 99", 350),
+        ("MAXLEN ~ 0 LIMIT 250", 150),
+        ("MAXLEN ~ 0", 0),
+        ("MAXLEN 230", 230),
+        ("MAXLEN = 230", 230),
+        ("MINID ~ 160", 250),
+        ("MINID 160", 191),
+    ],
+)
+def test_about_right_means_whole_nodes_of_100_entries(fed, words, left):
+    fill(fed, "s", 350)
+    assert fed.do(f"XTRIM s {words}") == 350 - left
+    assert fed.read("XLEN s") == left
+
+
+def test_an_exact_trimming_leaves_a_part_of_a_node(fed):
+    fill(fed, "s", 350)
+    fed.do("XTRIM s MAXLEN 230")
+    assert fed.do("XTRIM s MAXLEN ~ 210") == 0
+    assert fed.do("XTRIM s MAXLEN ~ 200") == 0
+    assert fed.do("XTRIM s MAXLEN ~ 150") == 80
+
+
+def test_xadd_trims_behind_the_new_entry(fed):
+    fill(fed, "s", 3)
+    fed.do("XADD s MAXLEN ~ 0 LIMIT 1 4-0 f v")
+    assert fed.read("XLEN s") == 4
+    fed.do("XADD s MAXLEN 2 5-0 f v")
+    assert fed.read("XLEN s") == 2
+    fed.do("XADD s MINID 9 6-0 f v")
+    assert fed.read("XLEN s") == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "reply"),
+    [
+        ("MAXLEN 1 LIMIT 3", "-ERR syntax error, LIMIT cannot be used without the special ~ option"),
+        ("LIMIT 3", "-ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"),
+        (
+            "MAXLEN 1 MINID 2",
+            "-ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
+        ),
+        ("MAXLEN -1", "-ERR The MAXLEN argument must be >= 0."),
+        ("MAXLEN ~ 1 LIMIT -1", "-ERR The LIMIT argument must be >= 0."),
+    ],
+)
+def test_what_does_not_go_together_is_refused(fed, words, reply):
+    fill(fed, "s", 2)
+    assert fed.do(f"XTRIM s {words}") == reply
+    assert fed.read("XLEN s") == 2
+
+
+def test_a_group_can_be_set_back_to_the_beginning(fed):
+    fill(fed, "s", 3)
+    fed.do("XGROUP CREATE s g $")
+    assert fed.do("XGROUP SETID s g -") == "+OK"
+    assert len(fed.do("XREADGROUP GROUP g c STREAMS s >").pairs[0][1]) == 3
+    assert fed.do("XGROUP CREATE s other -") == INVALID
+
+
+def test_a_group_counts_what_it_has_read_as_far_as_that_is_known(fed):
+    fill(fed, "s", 5)
+    fed.do("XDEL s 3-0")
+    fed.do("XGROUP CREATE s g 0")
+    seen = []
+    for _ in range(4):
+        fed.do("XREADGROUP GROUP g c COUNT 1 STREAMS s >")
+        group = described(fed)
+        seen.append((group[b"entries-read"], group[b"lag"]))
+    assert seen == [(None, None), (None, None), (None, None), (5, 0)]
+    fed.do("XADD s 6-0 f v")
+    assert described(fed)[b"lag"] == 1
+
+
+def test_trimming_leaves_no_gap(fed):
+    fill(fed, "s", 5)
+    fed.do("XGROUP CREATE s g 0")
+    fed.do("XTRIM s MAXLEN 2")
+    assert fed.read("XINFO STREAM s")[b"max-deleted-entry-id"] == b"0-0"
+    assert described(fed)[b"lag"] == 2
+
+
+def test_a_consumer_that_gets_nothing_is_seen_and_not_active(fed):
+    fed.do("XGROUP CREATE s g $ MKSTREAM")
+    for _ in range(2):
+        fed.do("XREADGROUP GROUP g ann STREAMS s >")
+        fed.do("SET other 1")
+        [ann] = fed.read("XINFO CONSUMERS s g")
+        assert (ann[b"name"], ann[b"idle"], ann[b"inactive"]) == (b"ann", 1000, -1)
+
+
+def test_a_consumer_that_gets_nothing_changes_nothing_for_watchers(fed):
+    fed.do("XGROUP CREATE s g $ MKSTREAM")
+    before = fed.read("RAFT.VERSIONS s")
+    fed.do("XREADGROUP GROUP g ann STREAMS s >")
+    assert fed.read("RAFT.VERSIONS s") == before
+
+
+def test_xinfo_full_tells_what_is_pending_for_which_consumer(fed):
+    fill(fed, "s", 3)
+    fed.do("XGROUP CREATE s g 0")
+    fed.do("XREADGROUP GROUP g bob COUNT 1 STREAMS s >")
+    fed.do("XREADGROUP GROUP g ann COUNT 1 STREAMS s >")
+    group = described(fed)
+    assert [line[:2] for line in group[b"pending"]] == [[b"1-0", b"bob"], [b"2-0", b"ann"]]
+    assert [who[b"name"] for who in group[b"consumers"]] == [b"ann", b"bob"]
+    assert group[b"consumers"][0][b"pending"][0][0] == b"2-0"
+    assert group[b"pel-count"] == 2
+
+
+def test_xsetid_stays_behind_what_was_deleted(fed):
+    fill(fed, "s", 3)
+    fed.do("XDEL s 3-0")
+    assert "smaller than current max_deleted_entry_id" in fed.do("XSETID s 2-0")
+    assert fed.do("XSETID s 9-0 ENTRIESADDED -1") == "-ERR entries_added must be positive"
+
+
+def test_what_only_xreadgroup_takes_is_named(fed):
+    for option in ("GROUP g c", "NOACK"):
+        name = option.split()[0]
+        refusal = f"-ERR The {name} option is only supported by XREADGROUP. You called XREAD instead."
+        assert fed.read(f"XREAD {option} STREAMS s 0") == refusal
+    assert fed.do("XREADGROUP COUNT 1 NOACK STREAMS s >") == "-ERR Missing GROUP option for XREADGROUP"
+
+
+def test_memory_usage_is_that_of_the_stream_as_it_is_read_from_disk(fed):
+    """A script can act on it, so a node that has restarted must tell the same."""
+    fill(fed, "s", 5)
+    fed.do("XGROUP CREATE s g 0")
+    sizes = set()
+    for command in (
+        "XREADGROUP GROUP g ann COUNT 2 STREAMS s >",
+        "XREADGROUP GROUP g bob STREAMS s 0",
+        "XGROUP CREATECONSUMER s g carla",
+        "XCLAIM s g dmitri 0 1-0",
+        "XAUTOCLAIM s g elisabeth 0 0",
+        "XGROUP DELCONSUMER s g ann",
+        "XGROUP DELCONSUMER s g elisabeth",
+        "XGROUP DESTROY s g",
+    ):
+        fed.do(command)
+        [stream] = [record[0] for record in fed.data().values()]
+        assert stream.size == decode_page(stream.encode()).size, command
+        sizes.add(fed.read("MEMORY USAGE s"))
+    assert len(sizes) == 8

@@ -1,0 +1,165 @@
+"""Which clients are told when keys that they have read change."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.touched import Touched
+from balsadb.server.clients.context.client_state import ClientState, Interest, Mode
+from balsadb.server.clients.services import tracking
+from balsadb.server.clients.services.tracking import Tracking
+
+
+class Owner:
+    """A connection, as far as it is asked whose it is."""
+
+    def __init__(self, state: ClientState) -> None:
+        self.state = state
+
+
+class FakeNode:
+    """Clients of a node, and what each was sent."""
+
+    def __init__(self) -> None:
+        self.clients: dict[int, ClientState] = {}
+        self.sent: dict[int, list[bytes]] = {}
+        self.wanted = False
+        self.secret: set[bytes] = set()
+        self.tracking = Tracking(
+            lambda client, data: self.sent[client.id].append(data),
+            self.clients.get,
+            lambda client, key: key not in self.secret,
+            self.switch,
+        )
+
+    def switch(self, wanted: bool) -> None:
+        self.wanted = wanted
+
+    def client(self, resp3: bool = True, prefixes: tuple[bytes, ...] = (), **interest) -> ClientState:
+        """Return a new client that tracks keys."""
+        state = ClientState(len(self.clients) + 1)
+        state.resp3 = resp3
+        self.clients[state.id], self.sent[state.id] = state, []
+        state.tracking = Interest(state)
+        for name, value in interest.items():
+            setattr(state.tracking, name, value)
+        self.tracking.begin(state.tracking, prefixes)
+        return state
+
+    def read(self, client: ClientState, line: bytes, index: int = 5) -> None:
+        """Let a client have read something as of a log index."""
+        request = Request(ConnectionOrder(), RequestKind.READ, [line.split()], (), 1, 0)
+        request.tracker, request.seen_index = client.tracking, index
+        self.tracking.remember([request])
+
+    def change(self, *keys: bytes | None, index: int = 6, writer: ClientState | None = None) -> None:
+        order = None if writer is None else ConnectionOrder(Owner(writer))
+        self.tracking.tell([Touched(key, index, order) for key in keys])
+
+
+@pytest.fixture
+def node() -> FakeNode:
+    return FakeNode()
+
+
+def told(*keys: bytes) -> bytes:
+    """Return the message about keys in RESP3."""
+    listed = b"".join(b"$%d\r\n%b\r\n" % (len(key), key) for key in keys)
+    return b">2\r\n$10\r\ninvalidate\r\n*%d\r\n%b" % (len(keys), listed)
+
+
+def test_a_client_hears_once_of_what_it_has_read(node):
+    client = node.client()
+    node.read(client, b"MGET a b")
+    node.change(b"a", b"c")
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [told(b"a")]
+
+
+def test_a_change_that_is_in_the_answer_is_not_told_and_the_next_one_is(node):
+    client = node.client()
+    node.read(client, b"GET a", index=6)
+    node.change(b"a", index=6)
+    assert node.sent[client.id] == []
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [told(b"a")]
+
+
+def test_a_client_need_not_hear_of_its_own_changes(node):
+    client, other = node.client(no_loop=True), node.client(no_loop=True)
+    for reader in (client, other):
+        node.read(reader, b"GET a")
+    node.change(b"a", writer=client)
+    assert (node.sent[client.id], node.sent[other.id]) == ([], [told(b"a")])
+
+
+def test_prefixes_are_told_together_without_keys_that_the_client_may_not_see(node):
+    client = node.client(mode=Mode.BCAST, prefixes=(b"a:", b"b:"))
+    node.secret = {b"a:secret"}
+    node.change(b"a:1", b"a:secret", b"c:1", b"a:2", b"b:1")
+    assert node.sent[client.id] == [told(b"a:1", b"a:2"), told(b"b:1")]
+
+
+def test_when_all_keys_go_every_client_hears_it(node):
+    client = node.client()
+    node.read(client, b"GET a")
+    node.change(None)
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [b">2\r\n$10\r\ninvalidate\r\n_\r\n"]
+
+
+def test_the_oldest_keys_are_forgotten_and_their_readers_hear_it(node):
+    client = node.client()
+    node.tracking.limit(2)
+    for key in (b"a", b"b", b"c"):
+        node.read(client, b"GET " + key)
+    assert (node.sent[client.id], node.tracking.keys) == ([told(b"a")], 2)
+    node.tracking.limit(1)
+    assert node.sent[client.id][1:] == [told(b"b")]
+
+
+def test_the_bytes_of_the_keys_have_a_bound(node, monkeypatch):
+    monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", tracking.KEY_BYTES + tracking.READER_BYTES + 10)
+    client = node.client()
+    node.read(client, b"GET aaaaaa")
+    node.read(client, b"GET bbbbbb")
+    assert node.sent[client.id] == [told(b"aaaaaa")]
+
+
+def test_the_readers_of_a_key_count_against_it_until_they_are_told(node, monkeypatch):
+    monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", tracking.KEY_BYTES + 2 * tracking.READER_BYTES + 1)
+    first, second, third = node.client(), node.client(), node.client()
+    for changes in range(3):
+        node.change(b"a")
+        for client in (first, second, second):
+            node.read(client, b"GET a")
+        assert node.sent[first.id] == [told(b"a")] * changes
+    node.read(third, b"GET a")
+    assert node.sent[third.id] == [told(b"a")]
+
+
+def test_another_client_can_be_told_instead_by_a_message_in_resp2(node):
+    listener = node.client(resp3=False)
+    listener.subscribed = {0: {b"__redis__:invalidate": None}}
+    client = node.client(redirect=listener.id)
+    node.read(client, b"GET a")
+    node.change(b"a")
+    message = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\na\r\n"
+    assert (node.sent[listener.id], node.sent[client.id]) == ([message], [])
+    node.read(client, b"GET a", index=6)
+    del node.clients[listener.id]
+    node.change(b"a", index=7)
+    assert node.sent[client.id] == [b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n" % listener.id]
+    assert client.tracking.broken
+
+
+def test_changes_are_only_noted_while_a_client_wants_them(node):
+    one, other = node.client(), node.client()
+    node.read(one, b"GET a")
+    node.tracking.end(one)
+    assert node.wanted
+    node.change(b"a")
+    assert node.sent[one.id] == []
+    node.tracking.end(other)
+    assert (node.wanted, node.tracking.keys, node.tracking.clients) == (False, 0, 0)
