@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from balsadb.kv.apply.machine import CACHE_BYTES_MAX
-from balsadb.kv.store.cached_store import DeltaStore
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
+from balsadb.kv.store.cached_store import CachedStore
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.server.runtime.memory import collect_in_small_steps
 from balsadb.storage.state.rocksdb import StateStore
@@ -52,7 +52,7 @@ class _Cutter:
 
     def __init__(self, state: StateStore) -> None:
         self.state = state
-        self.store = DeltaStore(state, 0, CACHE_BYTES_MAX)
+        self.store = CachedStore(state, 0, CACHE_BYTES_MAX)
         self.index = 0
         self.steps: dict[str, Step] = {}
 
@@ -68,7 +68,7 @@ class _Cutter:
 
     def checkpoint(self) -> None:
         """Make a checkpoint and bring it to the disk."""
-        bookkeeping = Bookkeeping(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
+        bookkeeping = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
         checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
         while keys := self.store.uncounted(checkpoint):
             present = self._timed("count", "worker", lambda: self.state.count_present(keys))

@@ -1,6 +1,6 @@
 """All error replies that the source can send, found by walking through its code.
 
-An error reply is made in one of three ways: `Refusal(...)`, a bytes constant that begins with a minus and a
+An error reply is made in one of three ways: `ErrorReply(...)`, a bytes constant that begins with a minus and a
 word in capitals, or the text of the RESP parser's complaint. Where the text has holes (`%b`, `%d`), each is
 shown as an ellipsis.
 """
@@ -57,7 +57,7 @@ def _texts_in(nodes: list[ast.AST]) -> list[str]:
     }
     texts = []
     for node in nodes:
-        if isinstance(node, ast.Call) and _name(node.func) == "Refusal":
+        if isinstance(node, ast.Call) and _name(node.func) == "ErrorReply":
             (argument, *_) = [*node.args, *(word.value for word in node.keywords)]
             texts.append(_text(argument, assigned))
         elif isinstance(node, ast.Constant) and isinstance(node.value, bytes):

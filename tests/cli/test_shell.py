@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.cli.shell.answers import plain, quoted, shown
 from balsadb.cli.shell.guidance import candidates, describe, overview
-from balsadb.kv.protocol.reply import NullArray, Refusal, Status
+from balsadb.kv.protocol.reply import ErrorReply, NullArray, Status
 from balsadb.resp.inline import split_arguments
 
 
@@ -35,7 +35,7 @@ NESTED = """\
         ("BLPOP k 1", NullArray(), "(nil)", b""),
         ("LRANGE l 0 -1", [], "(empty)", b""),
         ("LRANGE l 0 -1", [b"a", b"b\n"], '1) "a"\n2) "b\\n"', b"a\nb\n"),
-        ("EXEC", [Refusal(b"ERR"), [1, [b"a"]]], NESTED, b"ERR\n1\na"),
+        ("EXEC", [ErrorReply(b"ERR"), [1, [b"a"]]], NESTED, b"ERR\n1\na"),
         ("INFO", b"a:1\r\nb:\x1b2", "a:1\nb:?2", b"a:1\r\nb:\x1b2"),
     ],
 )  # fmt: skip

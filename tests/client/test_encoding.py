@@ -9,7 +9,6 @@ from balsadb.client.encoding import (
     CONNECTION_STATE,
     NODE_COMMANDS,
     ONCE_BYTES,
-    ONCE_WORDS,
     READS,
     Kind,
     classify,
@@ -18,7 +17,7 @@ from balsadb.client.encoding import (
 )
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.reply import Mapping, NullArray, Refusal, Status
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Status
 
 
 def test_texts_bytes_and_whole_numbers_are_encoded():
@@ -90,7 +89,7 @@ def test_every_command_that_no_session_can_hold_is_known():
 
 def test_answers_come_in_pythons_own_types():
     assert to_python([Status(b"OK"), 1, None, NullArray(), [b"x"]]) == [b"OK", 1, None, None, [b"x"]]
-    assert to_python(Mapping([(b"a", Status(b"b"))])) == {b"a": b"b"}
-    (error,) = to_python([Refusal(b"WRONGTYPE no")])
+    assert to_python(MapReply([(b"a", Status(b"b"))])) == {b"a": b"b"}
+    (error,) = to_python([ErrorReply(b"WRONGTYPE no")])
     assert isinstance(error, CommandError)
     assert error.code == "WRONGTYPE"

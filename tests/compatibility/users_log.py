@@ -18,7 +18,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import NAMES
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.batch_types import Asker
+from balsadb.kv.protocol.batch_types import Caller
 
 SEEDS = range(12)
 ENTRIES = 400
@@ -72,13 +72,13 @@ class Log:
 
     def _apply(self, index: int) -> None:
         commands: list[list[bytes]] = []
-        askers: list[Asker] = []
+        askers: list[Caller] = []
         for _ in range(self.draw.randrange(1, 5)):
             user = self.draw.choice(USERS)
             account = self.machine.users.get(user.encode())
             drawn = self._some(user)
             born = 0 if account is None else account.user.born
-            askers.append(Asker(len(commands), len(drawn), user.encode(), born))
+            askers.append(Caller(len(commands), len(drawn), user.encode(), born))
             commands += drawn
         node = self.draw.choice((1, 2, 3))
         self._sequences[node] += 1

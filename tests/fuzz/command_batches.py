@@ -13,7 +13,7 @@ import msgspec
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import COMMANDS, Kind
 from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, UnknownFormat, decode_batch, encode_batch
-from balsadb.kv.protocol.batch_types import AskedBatch, Asker, SelectedBatch
+from balsadb.kv.protocol.batch_types import Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.features import TYPES
 from fuzz.kit import SEPARATOR, Target
 
@@ -35,11 +35,11 @@ def target(data: bytes) -> str:
         except UnknownFormat:
             return "unknown version"
         if batch is not None:
-            askers = batch.askers if isinstance(batch, AskedBatch | SelectedBatch) else []
+            askers = batch.askers if isinstance(batch, CallerBatch | SelectedBatch) else []
             level = TYPES if isinstance(batch, SelectedBatch) else 0
             encoded = encode_batch(batch.node, batch.boot, batch.sequence, batch.commands, askers, level)
             again = decode_batch(encoded)
-            if askers or not isinstance(batch, AskedBatch):
+            if askers or not isinstance(batch, CallerBatch):
                 assert again == batch
         outcomes = []
         for machine in machines:
@@ -60,7 +60,7 @@ def _payload(sequence: int, *lines: bytes) -> bytes:
 
 def _asked(sequence: int, user: bytes, *lines: bytes) -> bytes:
     commands = [line.split() for line in lines]
-    return encode_batch(1, 1, sequence, commands, [Asker(0, len(lines), user, 1)])[1:]
+    return encode_batch(1, 1, sequence, commands, [Caller(0, len(lines), user, 1)])[1:]
 
 
 _SESSION = _payload(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, NullArray, Reply, Status
 from balsadb.resp.decode import DEPTH_MAX, ReplyParser
 from balsadb.resp.encode import encode_reply
 from fuzz.kit import Target, cuttings
@@ -28,7 +28,7 @@ def measure(reply: Reply, depth: int = 0) -> tuple[int, int, bool]:
     match reply:
         case bytes():
             return len(reply), depth, True
-        case Status() | Refusal():
+        case Status() | ErrorReply():
             return len(reply.text), depth, True
         case bool() | None | float() | NullArray():
             return 0, depth, True
@@ -36,7 +36,7 @@ def measure(reply: Reply, depth: int = 0) -> tuple[int, int, bool]:
             return 0, depth, reply in _INT64
         case list():
             inner = [measure(item, depth + 1) for item in reply]
-        case Mapping():
+        case MapReply():
             inner = [measure(item, depth + 1) for pair in reply.pairs for item in pair]
         case _:
             raise AssertionError(f"{reply!r} is no reply")
@@ -74,7 +74,7 @@ SEEDS = (
     b"~2\r\n#t\r\n_\r\n,1.5\r\n(12345678901234567890\r\n",
     b"=8\r\ntxt:abcd\r\n!9\r\nERR a\r\n b\r\n-ERR no\r\n",
     b"*3\r\n" * 5 + b":1\r\n" * 11,
-    *(encode_reply(reply, True) for reply in (OK, [b"x" * 500, None], Mapping([(b"k", [1, 2.5, True])]))),
+    *(encode_reply(reply, True) for reply in (OK, [b"x" * 500, None], MapReply([(b"k", [1, 2.5, True])]))),
 )
 TOKENS = (
     *[

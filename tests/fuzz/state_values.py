@@ -6,13 +6,13 @@ import msgspec
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.protocol.reply import OK, Mapping, NullArray, Refusal
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, NullArray
 from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord
 from balsadb.kv.state.sessions import Session, decode_session
 from balsadb.kv.store.metadata import (
     STATE_VERSION,
     STATE_VERSION_WITHOUT_USERS,
-    Bookkeeping,
+    StateMetadata,
     decode_bookkeeping,
     encode_bookkeeping,
 )
@@ -77,10 +77,10 @@ def _some_session() -> Session:
         None,
         b"x",
         [b"a", 1.5],
-        Refusal(b"ERR x"),
+        ErrorReply(b"ERR x"),
         NullArray(),
         NOT_KEPT,
-        Mapping([(b"a", [1])]),
+        MapReply([(b"a", [1])]),
     )
     for number, reply in zip((*range(1, 9), 99), replies, strict=True):
         note = session.done[number] = CommandRecord(b"c" * 8)
@@ -98,7 +98,7 @@ def _some_users() -> bytes:
 SEEDS = (
     b"\0"
     + encode_bookkeeping(
-        Bookkeeping(
+        StateMetadata(
             STATE_VERSION, 9, 2, 10**12, (1, 2, 3), b"conf", ((1, 1, 5), (2, 3, 4)), ((4, b"ab"),), 7, 10**12
         )
     ),

@@ -6,7 +6,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Refusal, Status
+from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.kv.rdb.loading import VALKEY_HASH
 from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal, unseal
 from fuzz.kit import Target
@@ -30,7 +30,7 @@ def target(data: bytes) -> str:
         commands = [[b"RESTORE", b"k", b"0", sealed, b"REPLACE"], [b"DUMP", b"k"]]
         payload = encode_batch(1, 1, sequence, [[RAISE_LEVEL, b"%d" % NEWEST], *commands])
         [_, reply, dumped] = machine.apply_commands(sequence, 1, 1_000, payload).replies
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             assert sequence == 1
             return reply.text.decode()[:10]
         assert isinstance(dumped, bytes)

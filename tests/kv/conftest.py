@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.reply import Distinct, Mapping, NullArray, Refusal, Reply, Status, Text
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 from real_redis import real_redis
 
 
@@ -18,15 +18,15 @@ def plain(reply: Reply) -> Any:
     match reply:
         case Status():
             return "+" + reply.text.decode()
-        case Refusal():
+        case ErrorReply():
             return "-" + reply.text.decode()
         case NullArray():
             return "null array"
-        case Text():
+        case Verbatim():
             return reply.text
-        case Distinct():
+        case SetReply():
             return [plain(item) for item in reply.items]
-        case Mapping():
+        case MapReply():
             return {plain(key): plain(value) for key, value in reply.pairs}
         case list():
             return [plain(item) for item in reply]

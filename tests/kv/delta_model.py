@@ -1,4 +1,4 @@
-"""A `DeltaStore` over any base, beside plain dicts that say what it must hold."""
+"""A `CachedStore` over any base, beside plain dicts that say what it must hold."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.expiry_index import make_hint, split_hint
 from balsadb.kv.store.key_encoding import NAMED
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.kv.store.records import Record, deadline_of
 
 HINTS = st.builds(make_hint, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
@@ -22,7 +22,7 @@ VALUES = st.binary(max_size=6) | st.just(b"x" * 700)
 CACHE_BYTES = st.sampled_from([0, 500, 2_000, 1_000_000])
 
 
-def bookkeeping(index: int, **changes: Any) -> Bookkeeping:
+def bookkeeping(index: int, **changes: Any) -> StateMetadata:
     """Bookkeeping as a machine at `index` would make it."""
     fields: dict[str, Any] = {
         "version": STATE_VERSION,
@@ -34,10 +34,10 @@ def bookkeeping(index: int, **changes: Any) -> Bookkeeping:
         "origins": ((1, 1, index),),
         "digests": (),
     }
-    return Bookkeeping(**(fields | changes))
+    return StateMetadata(**(fields | changes))
 
 
-def in_memory(store: DeltaStore) -> dict[bytes, Any]:
+def in_memory(store: CachedStore) -> dict[bytes, Any]:
     """Return all records that a store has in memory, with None for keys known to be absent."""
     found = records(cell for part in store._parts for cell in part.items())
     assert len(found) == store._resident_keys == sum(map(len, store._parts))
@@ -75,7 +75,7 @@ class DeltaModel(RuleBasedStateMachine):
     def begin(self, cache_bytes: int) -> None:
         self.cache_bytes = cache_bytes
         self.base = type(self).new_base()
-        self.store = DeltaStore(self.base, 0, cache_bytes)
+        self.store = CachedStore(self.base, 0, cache_bytes)
         self.model: dict[bytes, Any] = {}
         """What the store must hold."""
         self.hints: set[bytes] = set()

@@ -15,7 +15,7 @@ from zlib import crc32
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 
 SIZES = {b"": 5, b"+": 300, b"++": 9_000}
@@ -55,7 +55,7 @@ class Meter:
     def __init__(self, level: int) -> None:
         self._machine = StateMachine([1])
         replies = self.run([b"RAFT.LEVEL", b"%d" % level], *_data())
-        assert not any(isinstance(reply, Refusal) for reply in replies)
+        assert not any(isinstance(reply, ErrorReply) for reply in replies)
 
     def run(self, *commands: list[bytes]) -> list[Reply]:
         """Apply commands as the next entry, whose index decides what is drawn."""

@@ -5,12 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from balsadb.kv.protocol.reply import Distinct, Mapping, NullArray, Pairs, Refusal, Reply, Status, Text
+from balsadb.kv.protocol.reply import (
+    ErrorReply,
+    MapReply,
+    NullArray,
+    Pairs,
+    Reply,
+    SetReply,
+    Status,
+    Verbatim,
+)
 from balsadb.lua import Forms, Host, LuaSyntaxError, Script, ScriptError
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.resp.encode import encode_reply
 
-FORMS = Forms(Status, Refusal, NullArray, Mapping, Distinct, Pairs, Text)
+FORMS = Forms(Status, ErrorReply, NullArray, MapReply, SetReply, Pairs, Verbatim)
 
 
 def few_commands(argv: list[bytes]) -> Reply:
@@ -22,7 +31,7 @@ def few_commands(argv: list[bytes]) -> Reply:
         return argv[1] if len(argv) == 2 else Status(b"PONG")
     known = name in (b"ECHO", b"PING")
     problem = b"Wrong number of args calling Redis" if known else b"Unknown Redis"
-    return Refusal(b"ERR %b command%b from script" % (problem, b"" if known else b" called"))
+    return ErrorReply(b"ERR %b command%b from script" % (problem, b"" if known else b" called"))
 
 
 class Commands(Host):
@@ -66,7 +75,7 @@ def run(
         reply: Reply = Script(source).run(Commands(call, **options), list(keys), list(arguments), steps)
         return reply
     except (LuaSyntaxError, ScriptError) as error:
-        return Refusal(error.text)
+        return ErrorReply(error.text)
 
 
 def answer(source: bytes, *arguments: bytes) -> bytes:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from lua.scripts import run
 
 OVERFLOW = b"stack overflow (more than 2000 calls inside one another)"
@@ -96,7 +96,7 @@ def test_what_nests_deeply_has_one_result(name):
     source, expected = DEEP[name]
     reply = with_little_room(lambda: run(source))
     if isinstance(expected, bytes):
-        assert isinstance(reply, Refusal)
+        assert isinstance(reply, ErrorReply)
         assert expected in reply.text
     else:
         assert reply == expected

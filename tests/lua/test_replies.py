@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import Distinct, Mapping, NullArray, Pairs, Refusal, Reply, Status, Text
+from balsadb.kv.protocol.reply import (
+    ErrorReply,
+    MapReply,
+    NullArray,
+    Pairs,
+    Reply,
+    SetReply,
+    Status,
+    Verbatim,
+)
 from balsadb.lua import Script
 from lua.scripts import Commands, run
 
@@ -29,10 +38,10 @@ end
         (2.5, b"string:2.5", b"{double=number:2.5}"),
         (Status(b"OK"), b"{ok=string:OK}", b"{ok=string:OK}"),
         ([b"a", None, 3], b"{1=string:a,2=boolean:false,3=number:3}", b"{1=string:a,3=number:3}"),
-        (Mapping([(b"k", 1)]), b"{1=string:k,2=number:1}", b"{map={k=number:1}}"),
-        (Distinct([b"m"]), b"{1=string:m}", b"{set={m=boolean:true}}"),
+        (MapReply([(b"k", 1)]), b"{1=string:k,2=number:1}", b"{map={k=number:1}}"),
+        (SetReply([b"m"]), b"{1=string:m}", b"{set={m=boolean:true}}"),
         (Pairs([(b"m", 1.5)]), b"{1=string:m,2=string:1.5}", b"{1={1=string:m,2={double=number:1.5}}}"),
-        (Text(b"t"), b"string:t", b"{verbatim_string={string=string:t,format=string:txt}}"),
+        (Verbatim(b"t"), b"string:t", b"{verbatim_string={string=string:t,format=string:txt}}"),
     ],
 )
 def test_replies_of_commands(reply: Reply, in_resp2, in_resp3):
@@ -44,12 +53,12 @@ def test_replies_of_commands(reply: Reply, in_resp2, in_resp3):
 @pytest.mark.parametrize(
     ("source", "reply"),
     [
-        (b"return {map = {a = 1}}", Mapping([(b"a", 1)])),
-        (b"return {set = {a = true}}", Distinct([b"a"])),
+        (b"return {map = {a = 1}}", MapReply([(b"a", 1)])),
+        (b"return {set = {a = true}}", SetReply([b"a"])),
         (b"return {double = 2.5}", 2.5),
         (b"return {ok = 'fine'}", Status(b"fine")),
-        (b"return {err = 'ERR no'}", Refusal(b"ERR no")),
-        (b"return {verbatim_string = {format = 'txt', string = 'x'}}", Text(b"x")),
+        (b"return {err = 'ERR no'}", ErrorReply(b"ERR no")),
+        (b"return {verbatim_string = {format = 'txt', string = 'x'}}", Verbatim(b"x")),
         (b"return {1, 2, nil, 4}", [1, 2]),
         (b"return {true, false, 3.9}", [1, None, 3]),
         (b"redis.setresp(3) return {true, false}", [True, False]),
@@ -68,7 +77,7 @@ def test_a_command_gets_numbers_as_redis_writes_them():
 
 
 def test_an_error_of_a_command_ends_the_script_unless_it_is_caught():
-    refuse = lambda _: Refusal(b"WRONGTYPE no")  # noqa: E731
+    refuse = lambda _: ErrorReply(b"WRONGTYPE no")  # noqa: E731
     assert run(b"redis.call('X')", call=refuse).text.startswith(b"WRONGTYPE no script: ")
     assert run(b"return redis.pcall('X').err", call=refuse) == b"WRONGTYPE no"
     assert run(b"return select(2, pcall(redis.call, 'X'))", call=refuse) == b"WRONGTYPE no"
@@ -85,8 +94,8 @@ def test_the_log_and_the_question_of_rights_go_to_the_caller():
 def test_flags_stand_in_the_first_line():
     assert Script(b"return 1").flags is None
     assert Script(b"#!lua flags=no-writes,allow-stale\nreturn 1").flags == {b"no-writes", b"allow-stale"}
-    assert run(b"#!lua flags=x\n") == Refusal(b"ERR Unexpected flag in script shebang: x")
-    assert run(b"#!py\n") == Refusal(b"ERR Unexpected engine in script shebang: #!py")
+    assert run(b"#!lua flags=x\n") == ErrorReply(b"ERR Unexpected flag in script shebang: x")
+    assert run(b"#!py\n") == ErrorReply(b"ERR Unexpected engine in script shebang: #!py")
 
 
 def test_a_whole_score_reaches_a_script_without_an_exponent():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
 from balsadb.raft.ready import WriteBatch
@@ -41,7 +41,7 @@ class Rig:
         configuration = Configuration(voters=voters, members=members, cluster_id=b"c")
         raft = Options(election_ticks=10, heartbeat_ticks=2)
         self.node = Node(node_id, configuration, Recovered(), raft, Random(1), WALL_MS, boot=BOOT)
-        self.base = MemoryBase()
+        self.base = MemoryBackend()
         self.machine = StateMachine(voters, self.base)
         self.replica = Replica(
             self.node,

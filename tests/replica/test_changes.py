@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK, Refusal
+from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.configuration import encode_configuration, fingerprint
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import Verdict, final, joint, planned
@@ -79,7 +79,7 @@ def test_a_wish_is_read_from_its_words(text, wish):
 )
 def test_nonsense_is_refused_at_once(text, words):
     refusal = parse(text.encode().split())
-    assert isinstance(refusal, Refusal)
+    assert isinstance(refusal, ErrorReply)
     assert words in refusal.text.decode()
     rig = follower()
     assert ask(rig, text).replies == [refusal]
@@ -129,7 +129,7 @@ def test_a_refusal_ends_it_and_a_later_chance_does_not():
     rig.tick(10)
     assert len(asked(rig)) == 2
     answer(rig, Verdict.REFUSED, "that would lose the quorum")
-    assert request.replies == [Refusal(b"ERR that would lose the quorum")]
+    assert request.replies == [ErrorReply(b"ERR that would lose the quorum")]
 
 
 def wait_for_the_deadline(rig: Rig) -> None:
@@ -152,7 +152,7 @@ def test_at_the_deadline_the_answer_says_what_is_certain():
         rig.sent.clear()
         rig.tick()
         rig.follow()
-    assert refused.replies == [Refusal(b"TRYAGAIN leadership is being handed over; nothing was done")]
+    assert refused.replies == [ErrorReply(b"TRYAGAIN leadership is being handed over; nothing was done")]
 
     rig = Rig(2, (1, 2, 3))
     alone = ask(rig, "RAFT REMOVE 3")

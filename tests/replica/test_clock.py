@@ -11,11 +11,11 @@ import pytest
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.types import EntryKind
 from balsadb.replica import ConnectionOrder, Request, RequestKind
-from kv.commands.test_expiry import Deadlines
+from kv.commands.test_expiry import ExpiryIndex
 from replica.rig import WALL_MS, Rig
 
 
@@ -29,7 +29,7 @@ class Lone(Rig):
 
     def __init__(self, *deadlines: int) -> None:
         super().__init__(1, (1,))
-        self.part = Deadlines(*deadlines)
+        self.part = ExpiryIndex(*deadlines)
         self.machine._expiring = (self.part,)
         self.lead()
         self.turn()
@@ -90,7 +90,7 @@ def test_an_entry_under_way_makes_a_clock_entry_needless():
 
 def test_a_follower_appends_nothing():
     rig = Rig(2, (1, 2, 3))
-    rig.machine._expiring = (Deadlines(1),)
+    rig.machine._expiring = (ExpiryIndex(1),)
     rig.follow()
     last = rig.node.last_index
     rig.tick(3)
@@ -155,9 +155,9 @@ def test_sessions_end_after_their_time_when_the_clocks_were_put_back():
     rig.put(-DAY_MS)
     session = rig.do("SESSION OPEN nonce 10000")
     rig.tick(990)
-    assert not isinstance(rig.do(f"SESSION KEEPALIVE {session.decode()}"), Refusal)
+    assert not isinstance(rig.do(f"SESSION KEEPALIVE {session.decode()}"), ErrorReply)
     rig.tick(1_090)
-    assert isinstance(rig.do(f"SESSION KEEPALIVE {session.decode()}"), Refusal)
+    assert isinstance(rig.do(f"SESSION KEEPALIVE {session.decode()}"), ErrorReply)
 
 
 def test_log_time_is_the_true_time_again_once_nothing_would_live_longer_for_it():

@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import change_feed
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
@@ -137,12 +137,12 @@ def test_changes_that_are_gone_are_not_passed_over_in_silence(rig):
     for number in range(100):
         do(rig, f"SET p{number} x")
     [refusal] = ask(rig, f"CHANGES p {first}").replies
-    assert isinstance(refusal, Refusal)
+    assert isinstance(refusal, ErrorReply)
     oldest = int(refusal.text.split(b"revision ")[1].split()[0])
     assert refusal.text.startswith(b"COMPACTED ")
     assert len(shown(ask(rig, f"CHANGES p {oldest}"))) == revision(rig) - oldest
     [refusal] = ask(rig, f"CHANGES p {oldest - 1}").replies
-    assert isinstance(refusal, Refusal)
+    assert isinstance(refusal, ErrorReply)
 
 
 def test_many_changes_come_in_parts(rig, monkeypatch):

@@ -16,7 +16,7 @@ from balsadb.kv.commands import strings
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.errors import REPLY_TOO_LONG, TOO_MUCH
 from balsadb.kv.protocol.features import AGREED
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.replica import executor
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
@@ -209,7 +209,7 @@ def test_replies_to_reads_that_came_together_are_bounded(monkeypatch, behind_a_w
         asked = Request(ConnectionOrder(), RequestKind.WRITE, [[b"INCR", b"n"]], slots, 1 + len(reads), 1)
     with in_little_memory(rig, prefetched=False):
         replies = run(rig, asked)[behind_a_write:]
-    assert not any(isinstance(reply, Refusal) for reply in replies[:4])
+    assert not any(isinstance(reply, ErrorReply) for reply in replies[:4])
     assert replies[4:] == [TOO_MUCH] * (len(KEYS) - 4)
 
 

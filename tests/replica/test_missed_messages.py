@@ -7,7 +7,7 @@ from random import Random
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Removed
@@ -29,7 +29,7 @@ def test_messages_that_a_start_replays_are_not_published_again():
     log = tuple(publishes(index, b"%d" % index) for index in (1, 2, 3))
     recovered = Recovered(hard_state=HardState(term=1, commit=2), last_index=3, terms=((1, 1),), tail=log)
     node = Node(2, Configuration(voters=(1, 2, 3)), recovered, Options(), Random(1), WALL_MS, boot=BOOT)
-    replica = Replica(node, StateMachine((1, 2, 3), MemoryBase()), BOOT, ReplicaOptions(), store_id=STORE)
+    replica = Replica(node, StateMachine((1, 2, 3), MemoryBackend()), BOOT, ReplicaOptions(), store_id=STORE)
     rig = Rig(2, (1, 2, 3))
     rig.node, rig.replica, rig.machine = node, replica, replica.machine
     rig.turn()
@@ -41,7 +41,7 @@ def test_messages_that_a_start_replays_are_not_published_again():
 def test_a_node_that_is_sent_a_state_has_missed_messages():
     rig = Rig(2, (1, 2, 3))
     rig.follow()
-    base, machine = MemoryBase(), StateMachine((1, 2, 3))
+    base, machine = MemoryBackend(), StateMachine((1, 2, 3))
     machine.apply_commands(1, 1, WALL_MS, encode_batch(1, 1, 1, [[b"PUBLISH", b"news", b"1"]]))
     checkpoint = machine.freeze()
     while machine.store.count(checkpoint):

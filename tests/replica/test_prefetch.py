@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.apply import active_expiry, machine
 from balsadb.kv.store import expiry_index
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -165,8 +165,8 @@ def test_what_is_due_is_read_from_the_disk_before_the_entry_that_removes_it_runs
     rig.prompt_reads = False
     rig.tick(2)
     looks: list[bytes] = []
-    monkeypatch.setattr(rig.base, "get_many", lambda keys: [MemoryBase.get(rig.base, key) for key in keys])
-    monkeypatch.setattr(rig.base, "get", lambda key: looks.append(key) or MemoryBase.get(rig.base, key))
+    monkeypatch.setattr(rig.base, "get_many", lambda keys: [MemoryBackend.get(rig.base, key) for key in keys])
+    monkeypatch.setattr(rig.base, "get", lambda key: looks.append(key) or MemoryBackend.get(rig.base, key))
     for _ in range(20):
         settle(rig)
         rig.tick()  # an entry removes three keys, and the next one follows

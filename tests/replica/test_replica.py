@@ -9,8 +9,8 @@ import pytest
 from balsadb.errors import DataError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.store.memory_backend import MemoryBase
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat, ReadIndexRequest, ReadIndexResponse
@@ -109,14 +109,14 @@ def test_rule_p2_a_state_that_knows_more_of_this_node_than_it_has_written_stops_
     rig = Rig(2, VOTERS)
     rig.follow()
     (request,) = rig.submit("mine")
-    state = Bookkeeping(3, 7, 1, 1000, VOTERS, b"", ((2, start, last),), ())
+    state = StateMetadata(3, 7, 1, 1000, VOTERS, b"", ((2, start, last),), ())
     assert rig.replica.begin_install(7)
     if sound:
-        assert rig.replica.install(MemoryBase(), state)
+        assert rig.replica.install(MemoryBackend(), state)
         assert (request.replies is None) == (start < BOOT)
     else:
         with pytest.raises(DataError, match="an old copy was put back"):
-            rig.replica.install(MemoryBase(), state)
+            rig.replica.install(MemoryBackend(), state)
 
 
 def test_keys_are_marked_again_once_the_log_of_a_start_is_applied():

@@ -8,8 +8,8 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import decode_batch, encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Refusal
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import (
@@ -36,7 +36,7 @@ def commands(index: int, payload: bytes, term: int = 1) -> Entry:
 
 def state_of(*payloads: bytes, term: int = 1, noops: int = 10):
     """A state that applied these payloads in its first entries; returns base, bookkeeping."""
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = StateMachine((1, 2, 3), base)
     for index, payload in enumerate(payloads, 1):
         assert machine.apply_commands(index, 1, WALL_MS, payload).ran
@@ -333,7 +333,7 @@ def test_a_payload_that_ran_in_the_installed_state_is_answered_unknown_and_later
     assert follower.replica.install(base, state)
     follower.turn()
     assert (ran.replies, waiting.replies) == ([UNKNOWN], None)
-    assert isinstance(UNKNOWN, Refusal)
+    assert isinstance(UNKNOWN, ErrorReply)
     assert UNKNOWN.text.startswith(b"UNKNOWN ")
     follower.append(commands(state.index + 1, second), commit=state.index + 1)
     assert waiting.replies == [1]

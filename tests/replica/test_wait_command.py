@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Heartbeat
 from balsadb.replica.request import Request, RequestKind
 from replica.rig import Rig, write_of
@@ -67,8 +67,8 @@ def test_a_client_that_has_written_nothing_does_not_wait(follower):
 def test_a_wait_can_be_ended(lone):
     request = wait(lone, "WAIT 3 0")
     assert lone.replica.waiting == 1
-    assert lone.replica.unblock(request, Refusal(b"UNBLOCKED"))
-    assert (request.replies, lone.replica.waiting) == ([Refusal(b"UNBLOCKED")], 0)
+    assert lone.replica.unblock(request, ErrorReply(b"UNBLOCKED"))
+    assert (request.replies, lone.replica.waiting) == ([ErrorReply(b"UNBLOCKED")], 0)
 
 
 @pytest.mark.parametrize(
@@ -81,4 +81,4 @@ def test_a_wait_can_be_ended(lone):
     ],
 )
 def test_nonsense_is_refused(lone, words, text):
-    assert wait(lone, words).replies == [Refusal(text)]
+    assert wait(lone, words).replies == [ErrorReply(text)]

@@ -10,7 +10,7 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import WRONG_TYPE
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Blocked, NullArray, Refusal
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import SPARE_TIMES, Waiters
 from replica.rig import Rig
@@ -109,7 +109,7 @@ def test_a_waiter_that_was_served_or_left_long_before_its_timeout_takes_no_memor
 
 def test_a_client_that_is_away_takes_nothing(rig):
     gone, stays = begin(rig, "BLPOP q 0"), begin(rig, "BLPOP q 0")
-    assert rig.replica.unblock(gone, Refusal(b"UNBLOCKED"))
+    assert rig.replica.unblock(gone, ErrorReply(b"UNBLOCKED"))
     assert not rig.replica.unblock(gone)
     do(rig, "RPUSH q a")
     assert stays.replies == [[b"q", b"a"]]

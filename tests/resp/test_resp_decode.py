@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp import decode
 from balsadb.resp.decode import ReplyParser, encode_command
 from balsadb.resp.encode import encode_reply
@@ -21,7 +21,7 @@ FORMS: list[tuple[bytes, Reply]] = [
     (b"+OK\r\n", OK),
     (b"+\r\n", Status(b"")),
     (b"+PONG\r\n", Status(b"PONG")),
-    (b"-ERR syntax error\r\n", Refusal(b"ERR syntax error")),
+    (b"-ERR syntax error\r\n", ErrorReply(b"ERR syntax error")),
     (b":-1\r\n", -1),
     (b":5\r\n", 5),
     (b":9223372036854775807\r\n", 2**63 - 1),
@@ -40,9 +40,9 @@ FORMS: list[tuple[bytes, Reply]] = [
     (b",1e+20\r\n", 1e20),
     (b"(-12345678901234567890\r\n", -12345678901234567890),
     (b"=8\r\ntxt:abcd\r\n", b"abcd"),
-    (b"!9\r\nERR a\r\n b\r\n", Refusal(b"ERR a\r\n b")),
+    (b"!9\r\nERR a\r\n b\r\n", ErrorReply(b"ERR a\r\n b")),
     (b"~2\r\n:1\r\n:2\r\n", [1, 2]),
-    (b"%2\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n%0\r\n", Mapping([(b"a", 1), (b"b", Mapping([]))])),
+    (b"%2\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n%0\r\n", MapReply([(b"a", 1), (b"b", MapReply([]))])),
 ]
 NONSENSE: dict[str, bytes] = {
     "a billion elements": b"*1000000000\r\n",
@@ -114,12 +114,12 @@ def replies() -> st.SearchStrategy[Reply]:
         st.none(),
         st.booleans(),
         st.floats(allow_nan=False),
-        st.sampled_from([OK, Status(b"PONG"), Refusal(b"ERR no")]),
+        st.sampled_from([OK, Status(b"PONG"), ErrorReply(b"ERR no")]),
     )
     return st.recursive(
         plain,
         lambda inner: st.one_of(
-            st.lists(inner, max_size=5), st.lists(st.tuples(inner, inner), max_size=3).map(Mapping)
+            st.lists(inner, max_size=5), st.lists(st.tuples(inner, inner), max_size=3).map(MapReply)
         ),
         max_leaves=20,
     )

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.protocol.reply import OK, QUEUED, Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, MapReply, NullArray, Reply, Status
 from balsadb.resp.encode import encode_reply
 
 FORMS: list[tuple[Reply, bytes, bytes]] = [
@@ -28,16 +28,16 @@ FORMS: list[tuple[Reply, bytes, bytes]] = [
     (3.0, b"$1\r\n3\r\n", b",3\r\n"),
     (math.inf, b"$3\r\ninf\r\n", b",inf\r\n"),
     (-math.inf, b"$4\r\n-inf\r\n", b",-inf\r\n"),
-    (Refusal(b"ERR syntax error"), b"-ERR syntax error\r\n", b"-ERR syntax error\r\n"),
+    (ErrorReply(b"ERR syntax error"), b"-ERR syntax error\r\n", b"-ERR syntax error\r\n"),
     ([], b"*0\r\n", b"*0\r\n"),
     ([b"a", None, 1], b"*3\r\n$1\r\na\r\n$-1\r\n:1\r\n", b"*3\r\n$1\r\na\r\n_\r\n:1\r\n"),
     ([[OK], [[]]], b"*2\r\n*1\r\n+OK\r\n*1\r\n*0\r\n", b"*2\r\n*1\r\n+OK\r\n*1\r\n*0\r\n"),
     (
-        Mapping([(b"a", 1), (b"b", [])]),
+        MapReply([(b"a", 1), (b"b", [])]),
         b"*4\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n*0\r\n",
         b"%2\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n*0\r\n",
     ),
-    (Mapping([]), b"*0\r\n", b"%0\r\n"),
+    (MapReply([]), b"*0\r\n", b"%0\r\n"),
 ]
 
 
@@ -53,7 +53,7 @@ def test_each_kind_of_reply_has_its_form_alone_and_inside_a_list(reply, resp2, r
 def test_no_text_can_forge_another_reply(resp3):
     """Bad input 23: a command's name comes back inside an error."""
     assert (
-        encode_reply(Refusal(b"ERR unknown command 'a\r\n+OK\n'"), resp3)
+        encode_reply(ErrorReply(b"ERR unknown command 'a\r\n+OK\n'"), resp3)
         == b"-ERR unknown command 'a  +OK '\r\n"
     )
     assert encode_reply(Status(b"a\r\n:1"), resp3) == b"+a  :1\r\n"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.server import START_MS
@@ -34,7 +34,7 @@ def ask(cluster: LabCluster, node: NodeId, text: str, *, write: bool = False) ->
         cluster.servers[node].wake()
         assert cluster.wait(lambda request=request: request.replies is not None, 5_000)
         assert request.replies is not None
-        if not isinstance(request.replies[0], Refusal):
+        if not isinstance(request.replies[0], ErrorReply):
             return request.replies[0]
         cluster.run(20)
     raise AssertionError(f"{text} is refused: {request.replies[0]}")

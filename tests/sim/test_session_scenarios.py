@@ -7,7 +7,7 @@ from collections import defaultdict
 import pytest
 
 from balsadb.kv.protocol.errors import SESSION_EXPIRED
-from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 
@@ -45,7 +45,7 @@ class Sessions(LabCluster):
             self.servers[node].wake()
             assert self.wait(lambda request=request: request.replies is not None, ANSWER_MS)
             [reply] = request.replies
-            if not isinstance(reply, Refusal) or reply == SESSION_EXPIRED:
+            if not isinstance(reply, ErrorReply) or reply == SESSION_EXPIRED:
                 return reply
             self.run(300)
         raise AssertionError(f"{words} got {reply}")
@@ -124,7 +124,7 @@ def test_a_wall_clock_an_hour_wrong_on_any_one_node_changes_nothing(jump_ms):
         lab.ask(1, f"SESSION KEEPALIVE {id}")
         lab.run(5_000)
         info = lab.ask(2, f"SESSION INFO {id}")
-        assert isinstance(info, Mapping)
+        assert isinstance(info, MapReply)
         left = dict(info.pairs)[b"left-ms"]
         assert abs(left - (30_720 - (lab.now_ms - before))) < 1_000
         lab.servers[1].wall_offset_ms = jump_ms

@@ -6,7 +6,7 @@ import bisect
 
 import pytest
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.refusals import TOO_OLD
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -30,7 +30,7 @@ class Watching(World):
 
     def finished(self, server, request) -> None:
         assert server.replica is not None
-        done = not any(isinstance(reply, Refusal) for reply in request.replies or ())
+        done = not any(isinstance(reply, ErrorReply) for reply in request.replies or ())
         if request.kind is RequestKind.WRITE and done:
             newest = self.acknowledged[-1] if self.acknowledged else 0
             self.acknowledged_ms.append(self.scheduler.now_us / 1_000)
@@ -179,7 +179,7 @@ def test_after_a_start_nothing_is_read_before_a_leader_has_confirmed_the_state()
         cluster.run(1_000)
         assert replica.stale_ms(cluster.scheduler.now_ms) is None
         refused = read(cluster, follower)
-        assert isinstance(refused, Refusal)
+        assert isinstance(refused, ErrorReply)
         assert refused.text.startswith((b"CLUSTERDOWN", b"LOADING"))
         cluster.connect(follower)
         assert cluster.wait(lambda: replica.stale_ms(cluster.scheduler.now_ms) is not None, 3_000)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Append
 from balsadb.replica.appliers import VERDICTS_MAX
 from balsadb.replica.refusals import DIVERGED
@@ -36,7 +36,7 @@ class Lab(LabCluster):
 
     def answers(self, request: Request, milliseconds: int = 3_000) -> list:
         assert self.wait(lambda: request.replies is not None, milliseconds)
-        return [reply.text.decode() if isinstance(reply, Refusal) else reply for reply in request.replies]
+        return [reply.text.decode() if isinstance(reply, ErrorReply) else reply for reply in request.replies]
 
     def value(self, node: int, key: bytes = RAISES) -> bytes | None:
         return self.replica(node).machine.read([b"GET", key])
@@ -271,7 +271,7 @@ def test_crashes_between_all_steps_of_a_verdict(where, nodes, steps):
     told = (request.replies or [None])[-1]
     kept = b"b:" in (lab.value(1) or b"")
     assert kept or not isinstance(told, int)
-    assert not (kept and isinstance(told, Refusal) and undone(told.text.decode()))
+    assert not (kept and isinstance(told, ErrorReply) and undone(told.text.decode()))
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])

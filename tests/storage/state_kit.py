@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, encode_bookkeeping
 from balsadb.kv.store.records import encode_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
@@ -31,9 +31,9 @@ RECORDS = {b"": b"empty key", b"a": b"1", b"b": b"", b"c" * 300: bytes(1000)}
 SMALL = WalOptions(segment_bytes=8192)
 
 
-def bookkeeping(keys: int, index: int = 9, term: int = 4, **changes) -> Bookkeeping:
+def bookkeeping(keys: int, index: int = 9, term: int = 4, **changes) -> StateMetadata:
     """The bookkeeping of a cluster that has lived a little."""
-    whole = Bookkeeping(
+    whole = StateMetadata(
         version=STATE_VERSION,
         index=index,
         term=term,
@@ -47,7 +47,7 @@ def bookkeeping(keys: int, index: int = 9, term: int = 4, **changes) -> Bookkeep
     return msgspec.structs.replace(whole, **changes)
 
 
-def make_state(path: Path, records: dict[bytes, bytes], held: Bookkeeping | None = None) -> Path:
+def make_state(path: Path, records: dict[bytes, bytes], held: StateMetadata | None = None) -> Path:
     """Make a state of these records, every one of entry 7, and close it."""
     store = StateStore(str(path))
     file = store.batch()
@@ -112,7 +112,7 @@ class NodeDirectory:
         wal.note_end(lost)
         wal.close()
 
-    def state(self, records: dict[bytes, bytes], held: Bookkeeping, installed: int = 0) -> None:
+    def state(self, records: dict[bytes, bytes], held: StateMetadata, installed: int = 0) -> None:
         """Put a state in place."""
         directory = StateDirectory(OsFiles(), str(self.state_path))
         OsFiles().make_directories(directory.path)
@@ -137,7 +137,7 @@ class NodeDirectory:
         wal.complete(write)
 
 
-def start(path: Path, node: int = 1, cluster: str = CLUSTER_TEXT) -> Bookkeeping | None:
+def start(path: Path, node: int = 1, cluster: str = CLUSTER_TEXT) -> StateMetadata | None:
     """Open a data directory as a node's start does, close it, and return the state's bookkeeping."""
     files = OsFiles()
     directory = DataDirectory.open(str(path), files, node, cluster)

@@ -14,10 +14,10 @@ import msgspec
 
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import ASKED
-from balsadb.kv.protocol.reply import Distinct, Mapping, Pairs, Refusal, Reply, Status
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Pairs, Reply, SetReply, Status
 from balsadb.kv.store.databases import keys_among
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.types import Configuration, Index, Term
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.repair.entry_summary import name_position
@@ -80,7 +80,7 @@ def get(directory: str, key: str, database: int) -> bool:
     with _machine(directory) as machine:
 
         def read(command: bytes, *arguments: bytes) -> Reply:
-            return machine.read([ASKED, b"default", b"0", b"%d" % database, command, name, *arguments])
+            return machine.read([RUN_AS, b"default", b"0", b"%d" % database, command, name, *arguments])
 
         type = read(b"TYPE")
         if not isinstance(type, Status) or type.text not in _READS:
@@ -88,11 +88,11 @@ def get(directory: str, key: str, database: int) -> bool:
         command, *arguments = _READS[type.text]
         value = read(command, *arguments)
     match value:
-        case Refusal(text):
+        case ErrorReply(text):
             raise UsageError(f"{key}: {text.decode()}")
         case bytes():
             sys.stdout.buffer.write(value + b"\n")
-        case Mapping(elements) | Pairs(elements) | Distinct(elements) | list(elements):
+        case MapReply(elements) | Pairs(elements) | SetReply(elements) | list(elements):
             for element in elements:
                 print("\t".join(map(_quote, _words(element))))
     return True
@@ -153,7 +153,7 @@ def _where(report: Report) -> tuple[str, Meta, Current | None]:
 
 def _plain(value: Any) -> Any:
     """Turn a report into what JSON knows: structs by field name, bytes in hex."""
-    if isinstance(value, Bookkeeping):
+    if isinstance(value, StateMetadata):
         fields = msgspec.structs.asdict(value)
         # The configuration stands decoded beside it, and digests are text by themselves.
         del fields["configuration"]

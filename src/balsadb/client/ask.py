@@ -16,7 +16,7 @@ from balsadb.client.servers import describe_failure
 from balsadb.client.tls import TlsSetting, client_context
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.util.address import format_address
 
@@ -103,7 +103,7 @@ class Line:
         with self._explained():
             self._connection.sendall(data)
         reply = self.receive(deadline)
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             text = reply.text
             kind = AuthenticationError if judge(text) is Verdict.NOT_LOGGED_IN else CommandError
             raise kind(text.decode(errors="replace"))

@@ -27,7 +27,7 @@ from balsadb.errors import (
     ReplyLost,
     SessionExpired,
 )
-from balsadb.kv.protocol.reply import OK, QUEUED, Refusal
+from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply
 
 _BEFORE_IT_WAS_LOOKED_AT: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 
@@ -337,7 +337,7 @@ class CallQueue:
 
     def take_before(self, call: Call, reply: Any) -> bool:
         """Take an answer that comes before a transaction's own; False when it can't be one."""
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             call.early = call.early or reply.text
             return True
         if reply in (OK, QUEUED):

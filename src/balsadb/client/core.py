@@ -48,7 +48,7 @@ from balsadb.client.encoding import Command, Kind, encode
 from balsadb.client.server_selector import ServerSelector, read_members
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.util.address import format_address
 
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
@@ -196,14 +196,14 @@ class ClerkCore:
     def _greeted(self, link: Link, replies: Iterable[object]) -> None:
         """Take the first answers on a connection that has to log in or to choose its database."""
         for reply in replies:
-            if isinstance(reply, Refusal):
+            if isinstance(reply, ErrorReply):
                 self._not_let_in(link, reply)
                 return
             link.greetings -= 1
         if not link.greetings:
             self._opened(link)
 
-    def _not_let_in(self, link: Link, refusal: Refusal) -> None:
+    def _not_let_in(self, link: Link, refusal: ErrorReply) -> None:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
             # Another server may have another password just now: they are told a new one after each other.
@@ -272,7 +272,7 @@ class ClerkCore:
                     break
             elif what.done:
                 pass
-            elif type(reply) is Refusal:
+            elif type(reply) is ErrorReply:
                 verdict = call_queue.refused(what, reply.text)
                 if verdict in _TRY_ELSEWHERE:
                     failed = True

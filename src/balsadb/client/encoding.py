@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Any
 
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.protocol.reply import Mapping, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
 ARGUMENTS_MAX = 65_536
 """Arguments of one command, as the server counts them."""
@@ -19,7 +19,7 @@ ARGUMENT_BYTES_MAX = 8 * 1024 * 1024
 COMMAND_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of one command. The server closes the connection on a longer one, and with it every other call."""
 
-ONCE_WORDS = 4
+ONCE_ARGUMENTS = 4
 """Words that a session adds to a command: ONCE, the session's id, and two numbers."""
 ONCE_BYTES = 4096
 """Bytes that they may take, generously."""
@@ -157,7 +157,7 @@ def transaction(commands: Sequence[Command]) -> Command:
 
 def _body(argv: list[bytes]) -> bytes:
     body = b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in argv])
-    if len(body) > ARGUMENT_BYTES_MAX or len(argv) > ARGUMENTS_MAX - ONCE_WORDS:
+    if len(body) > ARGUMENT_BYTES_MAX or len(argv) > ARGUMENTS_MAX - ONCE_ARGUMENTS:
         _check_sizes(argv, len(body))
     return body
 
@@ -170,8 +170,8 @@ def _check_sizes(argv: list[bytes], total: int) -> None:
     if total > COMMAND_BYTES_MAX - ONCE_BYTES:
         most = COMMAND_BYTES_MAX - ONCE_BYTES
         raise UsageError(f"a command has at most {most:,} bytes, not {total:,}")
-    if len(argv) > ARGUMENTS_MAX - ONCE_WORDS:
-        most = ARGUMENTS_MAX - ONCE_WORDS
+    if len(argv) > ARGUMENTS_MAX - ONCE_ARGUMENTS:
+        most = ARGUMENTS_MAX - ONCE_ARGUMENTS
         raise UsageError(f"a command has at most {most:,} arguments, not {len(argv):,}")
 
 
@@ -200,9 +200,9 @@ def to_python(reply: Reply) -> Any:
             return text
         case list():
             return [to_python(item) for item in reply]
-        case Mapping(pairs):
+        case MapReply(pairs):
             return {to_python(name): to_python(value) for name, value in pairs}
-        case Refusal(text):
+        case ErrorReply(text):
             return CommandError(text.decode(errors="replace"))
         case NullArray():
             return None

@@ -37,7 +37,7 @@ class Never(Retry):
 NEVER = Never(NoBackoff(), 0)
 
 
-class Awaited(FailOver):
+class BlockedOn(FailOver):
     """What redis-py's clients call, carried out by the event loop."""
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
@@ -131,11 +131,11 @@ class Awaited(FailOver):
         await asyncio.sleep(seconds)
 
 
-class Connection(Awaited, plain.Connection):
+class Connection(BlockedOn, plain.Connection):
     """A connection to whatever server of a cluster is there."""
 
 
-class SSLConnection(Awaited, PlainSSLConnection):
+class SSLConnection(BlockedOn, PlainSSLConnection):
     """The same with TLS."""
 
 

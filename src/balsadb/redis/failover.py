@@ -35,7 +35,7 @@ from balsadb.client.operations import execute
 from balsadb.client.server_selector import read_members
 from balsadb.client.servers import describe_failure, is_lasting
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, UsageError
-from balsadb.kv.protocol.reply import Refusal, Status
+from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.redis.errors import translate
 from balsadb.redis.settings import read_servers
 from balsadb.resp.decode import ReplyParser
@@ -482,7 +482,7 @@ class FailOver(Base):
         if isinstance(reply, redis.RedisError):
             if isinstance(expected, Call) and isinstance(expected.owner, Answer):
                 expected.owner.refusal = reply
-            reply = Refusal(getattr(reply, "said", str(reply)).encode())
+            reply = ErrorReply(getattr(reply, "said", str(reply)).encode())
         core.answered(self._number, reply, monotonic())
         return True
 

@@ -121,7 +121,7 @@ class QoS(theirs.Channel.QoS):
                 self._unread = 0
 
 
-class Several:
+class MultiReply:
     """Has a connection take several messages where kombu asks for one."""
 
     at_a_time = 1
@@ -149,11 +149,11 @@ class Several:
         return [queue, first]
 
 
-class SeveralConnection(Several, Connection):
+class SeveralConnection(MultiReply, Connection):
     """A connection that can take several messages."""
 
 
-class SeveralSSLConnection(Several, SSLConnection):
+class SeveralSSLConnection(MultiReply, SSLConnection):
     """The same with TLS."""
 
 

@@ -10,7 +10,7 @@ from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.sessions import last_attempt
 from balsadb.kv.protocol.errors import WRONG_TYPE
-from balsadb.kv.protocol.reply import Blocked, Refusal, Reply
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.side_effects import UNOWNED
 from balsadb.replica.open_requests import OpenRequests
@@ -49,7 +49,7 @@ class BlockedCommands:
         elif not self._park(request, replies[-1], now_ms):
             waiter = self._waiters.find(request)
             self._requests.finish(request, replies)
-            if waiter is not None and type(replies[-1]) is Refusal:
+            if waiter is not None and type(replies[-1]) is ErrorReply:
                 self.wake(waiter.names)  # it has taken nothing, so there is something for the next one
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.configuration import fingerprint
 from balsadb.raft.membership import Verdict
 from balsadb.raft.messages import ChangeResponse
@@ -30,16 +30,16 @@ NODES_MAX: Final = 16
 NODE_ID_MAX: Final = 65_535
 """As `server.config` has it."""
 
-SYNTAX: Final = Refusal(
+SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
     b"REPLACE old-id new-id peer-address client-address | TRANSFER [id]"
 )
 ACCEPTED: Final = Status(
     b"ACCEPTED the change has begun and goes on by itself; RAFT MEMBERS shows how far it is"
 )
-GIVEN_UP: Final = Refusal(b"ERR another change has taken the place of this one")
-OPEN: Final = Refusal(b"UNKNOWN the deadline passed with the outcome open; look at RAFT MEMBERS")
-NO_LEADER: Final = Refusal(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
+GIVEN_UP: Final = ErrorReply(b"ERR another change has taken the place of this one")
+OPEN: Final = ErrorReply(b"UNKNOWN the deadline passed with the outcome open; look at RAFT MEMBERS")
+NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
 
 
 @dataclass
@@ -68,7 +68,7 @@ class Wish:
         return all(member.id in coming for member in self.add) and set(self.remove) <= going
 
 
-def parse(argv: Command) -> Wish | Refusal:
+def parse(argv: Command) -> Wish | ErrorReply:
     """Read `RAFT ADD ...`, `REMOVE`, `REPLACE` or `TRANSFER`. Several nodes may be named at once."""
     words = argv[2:]
     try:
@@ -83,7 +83,7 @@ def parse(argv: Command) -> Wish | Refusal:
             case b"TRANSFER" if len(words) <= 1:
                 return Wish(transfer=True, successor=_id(words[0]) if words else NO_NODE)
     except UsageError as error:
-        return Refusal(b"ERR " + str(error).encode())
+        return ErrorReply(b"ERR " + str(error).encode())
     return SYNTAX
 
 
@@ -93,7 +93,7 @@ def _groups(words: Sequence[bytes], size: int) -> list[Sequence[bytes]]:
     return [words[first : first + size] for first in range(0, len(words), size)]
 
 
-def _wish(remove: list[NodeId], add: Sequence[Sequence[bytes]]) -> Wish | Refusal:
+def _wish(remove: list[NodeId], add: Sequence[Sequence[bytes]]) -> Wish | ErrorReply:
     members = [Member(_id(node), _address(peer), _address(client)) for node, peer, client in add]
     if not 0 < len(remove) + len(members) <= NODES_MAX:
         return SYNTAX
@@ -148,10 +148,10 @@ class Changes:
         """Tell whether no request waits."""
         return not self._pending
 
-    def add(self, request: Request) -> Refusal | None:
+    def add(self, request: Request) -> ErrorReply | None:
         """Take a request; returns at once why it makes no sense, or None."""
         wish = parse(request.commands[0])
-        if isinstance(wish, Refusal):
+        if isinstance(wish, ErrorReply):
             return wish
         self._pending.append(_Pending(request, wish, self._node.leader))
         return None
@@ -204,7 +204,7 @@ class Changes:
         pending.open.discard(number)
         if response.verdict == Verdict.REFUSED and not pending.open:
             self._pending.remove(pending)
-            return pending.request, Refusal(b"ERR " + response.reason.encode())
+            return pending.request, ErrorReply(b"ERR " + response.reason.encode())
         pending.reason = response.reason
         pending.next_ms = now_ms + PAUSE_MS
         return None
@@ -221,5 +221,5 @@ def _last_word(pending: _Pending) -> Reply:
     if pending.open:
         return OPEN
     if pending.reason:
-        return Refusal(f"TRYAGAIN {pending.reason}; nothing was done".encode())
+        return ErrorReply(f"TRYAGAIN {pending.reason}; nothing was done".encode())
     return NO_LEADER

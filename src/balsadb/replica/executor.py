@@ -22,8 +22,8 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.state.faults import ALL_COMMANDS, EntryFailed, Fault
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.store.checkpoint import Base
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.checkpoint import Backend
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node
@@ -215,7 +215,7 @@ class Executor:
     def _forget_observed(self, published: int) -> None:
         """Tell no client of the newest entry; `published` messages are those of entries before it."""
         observed = self._observed
-        observed.changes, observed.uprooted, observed.reads = {}, False, []
+        observed.changes, observed.database_replaced, observed.reads = {}, False, []
         del observed.messages[published:]
         self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
         self._machine.take_lines()
@@ -289,16 +289,16 @@ class Executor:
     def _tell_changes(self, payload: Payload | None = None) -> None:
         """Tell clients that wait for keys or track them what the newest entry has changed."""
         observed, blocked = self._observed, self.blocked
-        changes, uprooted = observed.changes, observed.uprooted
-        if observed.following and (changes or uprooted):
+        changes, database_replaced = observed.changes, observed.database_replaced
+        if observed.following and (changes or database_replaced):
             blocked.wake_following(self._machine.keep_changes())
         if observed.tracking:
             index = self._machine.applied_index
-            if uprooted:
+            if database_replaced:
                 self.touched.append(Touched(None, index, None))
             self.touched += touched_by(changes, index, payload)
-        if uprooted:
-            observed.changes, observed.uprooted = {}, False
+        if database_replaced:
+            observed.changes, observed.database_replaced = {}, False
             blocked.wake_all()
         elif changes:
             observed.changes = {}
@@ -400,7 +400,7 @@ class Executor:
         self.installing = True
         return True
 
-    def install(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> bool:
+    def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None) -> bool:
         """Go on from a state of another node, which is durably in place here (rule C4).
 
         `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).

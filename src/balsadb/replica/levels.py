@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, UNSHARED
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
@@ -48,7 +48,7 @@ class FeatureLevels:
             return True
         return _needed(request) > self._machine.level
 
-    def hold(self, request: Request) -> Refusal | None:
+    def hold(self, request: Request) -> ErrorReply | None:
         """Let an early request wait, or return why it can't be carried out yet."""
         older = self._find_older(_needed(request))
         if older is not None:
@@ -73,7 +73,7 @@ class FeatureLevels:
         while self._early and _needed(self._early[0]) <= level:
             proposals.add(self._early.pop(0))
 
-    def overdue(self, now_ms: int) -> Iterator[tuple[Request, Refusal]]:
+    def overdue(self, now_ms: int) -> Iterator[tuple[Request, ErrorReply]]:
         """Take those off that have waited too long, with what they are told."""
         while self._early and self._early[0].deadline_ms <= now_ms:
             request = self._early.pop(0)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.replica.identity import exchanged
 from balsadb.replica.refusals import NOT_YET, removed_refusal
@@ -23,7 +23,7 @@ class Membership:
         """(store id, client address) as each node said in its hello; the driver adds the others."""
         self.removed = False
         """True once this node knows that it was removed. It refuses all requests then."""
-        self.outside: Refusal | None = None if node in configuration.everyone() else NOT_YET
+        self.outside: ErrorReply | None = None if node in configuration.everyone() else NOT_YET
         """What clients are told while this node is not a member: not yet, or not any more."""
 
     def take(self, configuration: Configuration) -> None:
@@ -37,7 +37,7 @@ class Membership:
         if reason is not None:
             raise LocalFault(reason)
 
-    def leave(self) -> Refusal:
+    def leave(self) -> ErrorReply:
         """Note that this node was removed; return what its clients are told from now on."""
         self.removed = True
         self.outside = refusal = removed_refusal(self._node)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.request import ConnectionOrder, Request
 from balsadb.replica.waiters import Waiters
 
@@ -40,6 +40,6 @@ class OpenRequests:
         if order.backlog and not order.flying:
             self.ripe.append(order)
 
-    def refuse(self, request: Request, refusal: Refusal) -> None:
+    def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all commands of a request with the same error."""
         self.finish(request, [refusal] * request.answers)

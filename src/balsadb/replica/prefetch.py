@@ -17,7 +17,7 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.prefetch import Need, Needs
-from balsadb.kv.store.checkpoint import Base
+from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.records import Record
 from balsadb.raft.entry import payload_of
@@ -39,7 +39,7 @@ class Prefetch:
     def __init__(
         self,
         needs: Needs,
-        base: Base,
+        base: Backend,
         forgotten: int,
         room: int = 0,
         hints: bytes | None = None,
@@ -52,7 +52,7 @@ class Prefetch:
         self.base = base
         """Where to read them."""
         self.forgotten = forgotten
-        """See `DeltaStore.prefetched`."""
+        """See `CachedStore.prefetched`."""
         self.hints = hints
         """From where on hints are needed; None for none."""
         self.slices = slices

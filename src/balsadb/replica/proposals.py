@@ -23,7 +23,7 @@ from itertools import takewhile
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.batch_types import Batch, SelectedAsker, SelectedBatch
+from balsadb.kv.protocol.batch_types import Batch, SelectedBatch, SelectedCaller
 from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Term
@@ -144,12 +144,12 @@ class Proposals:
         self._window_bytes += len(data)
         return True
 
-    def _take(self) -> tuple[list[Request], list[Command], list[tuple[int, Command]], list[SelectedAsker]]:
+    def _take(self) -> tuple[list[Request], list[Command], list[tuple[int, Command]], list[SelectedCaller]]:
         bytes_max, commands_max = self._options.payload_bytes_max, self._options.payload_commands_max
         requests: list[Request] = []
         commands: list[Command] = []
         reads: list[tuple[int, Command]] = []
-        askers: list[SelectedAsker] = []
+        askers: list[SelectedCaller] = []
         size = stale = taken = 0
         for request in self._queue:
             size += request.size
@@ -163,7 +163,7 @@ class Proposals:
                 base = len(commands)
                 reads += [(base + position, command) for position, command in request.reads]
             if request.asker is not None:
-                askers.append(SelectedAsker(len(commands), len(request.commands), *request.asker))
+                askers.append(SelectedCaller(len(commands), len(request.commands), *request.asker))
             commands += request.commands
             requests.append(request)
         del self._queue[:taken]

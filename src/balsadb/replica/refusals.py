@@ -4,47 +4,47 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
 
-LOADING: Final = Refusal(b"LOADING BalsaDB is replaying its log")
-NO_LEADER: Final = Refusal(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
-NOT_CONFIRMED: Final = Refusal(
+LOADING: Final = ErrorReply(b"LOADING BalsaDB is replaying its log")
+NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
+NOT_CONFIRMED: Final = ErrorReply(
     b"TRYAGAIN the leader could not be confirmed within the deadline; nothing was done"
 )
-NOT_APPLIED: Final = Refusal(b"TRYAGAIN the deadline passed and the command was certainly not applied")
-BUSY: Final = Refusal(b"TRYAGAIN this node holds too many requests; nothing was done")
-TOO_OLD: Final = Refusal(
+NOT_APPLIED: Final = ErrorReply(b"TRYAGAIN the deadline passed and the command was certainly not applied")
+BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done")
+TOO_OLD: Final = ErrorReply(
     b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it"
 )
-NOT_YET: Final = Refusal(b"CLUSTERDOWN this node is not a member of the cluster yet; nothing was done")
-UNKNOWN: Final = Refusal(
+NOT_YET: Final = ErrorReply(b"CLUSTERDOWN this node is not a member of the cluster yet; nothing was done")
+UNKNOWN: Final = ErrorReply(
     b"UNKNOWN the deadline passed with the outcome open; the command may have been applied"
 )
-DIVERGED: Final = Refusal(
+DIVERGED: Final = ErrorReply(
     b"LOADING this node's data has diverged from the majority's and is being replaced; use another node"
 )
-REPAIRING: Final = Refusal(b"LOADING this node takes a snapshot from another one; use another node")
+REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another one; use another node")
 
 
-def unresolved(index: Index) -> Refusal:
+def unresolved(index: Index) -> ErrorReply:
     """Say that an entry has failed and that the nodes can't tell by themselves whether it may be skipped."""
-    return Refusal(
+    return ErrorReply(
         b"CLUSTERDOWN log entry %d has failed on this node, and no node can go on; run balsadb doctor; "
         b"nothing was done" % index
     )
 
 
-def too_new(holder: NodeId | None) -> Refusal:
+def too_new(holder: NodeId | None) -> ErrorReply:
     """Say why a command can't be used yet."""
     if holder is None:
-        return Refusal(b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done")
-    return Refusal(
+        return ErrorReply(b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done")
+    return ErrorReply(
         b"TRYAGAIN node %d runs an older version, or was not heard from since this node's start, and may not "
         b"know the command; upgrade all nodes first; nothing was done" % holder
     )
 
 
-def removed_refusal(node: NodeId) -> Refusal:
+def removed_refusal(node: NodeId) -> ErrorReply:
     """Say to a client of a removed node what is the matter (rule P5)."""
-    return Refusal(b"CLUSTERDOWN node %d was removed from this cluster; connect to another one" % node)
+    return ErrorReply(b"CLUSTERDOWN node %d was removed from this cluster; connect to another one" % node)

@@ -14,7 +14,7 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.faults import Fault
 from balsadb.raft.messages import ApplyReport
 from balsadb.raft.node import Node, Role
@@ -61,7 +61,7 @@ class Repair:
         self.reports = reports
         self.due = True
         """True when there is something to review."""
-        self.refusal: Refusal | None = None
+        self.refusal: ErrorReply | None = None
         """What clients are told while the state is of no use to them, and won't be in a moment."""
         self.donor: NodeId = NO_NODE
         """The node that is asked for a snapshot."""

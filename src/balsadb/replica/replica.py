@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import Stopwatch
-from balsadb.kv.store.checkpoint import Base, Checkpoint
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.checkpoint import Backend, Checkpoint
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
 from balsadb.raft.messages import ApplyReport, Message, Propose
 from balsadb.raft.node import Node, Role
@@ -49,7 +49,7 @@ from balsadb.replica.refusals import (
 from balsadb.replica.repair import Repair
 from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request, RequestKind
-from balsadb.replica.wait_command import Durability
+from balsadb.replica.wait_command import WaitCommands
 from balsadb.replica.waiters import FOR_EVER, Waiters
 
 # Found once here: to look into an enumeration takes longer than the rest of a request's way.
@@ -104,7 +104,7 @@ class Replica:
         self._long = LongWrites(lambda request: machine.takes_long(request.commands))
         self._reads = Reads(node, options)
         self._changes = Changes(node, options.resend_ms)
-        self.durability = Durability(node)
+        self.durability = WaitCommands(node)
         self._checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
         self._applying = ApplyBatching()
@@ -300,7 +300,7 @@ class Replica:
     def _count_copies(self, request: Request) -> None:
         try:
             reply = self.durability.add(request, self.now_ms)
-        except Refused as refused:
+        except CommandFailed as refused:
             reply = refused.refusal
         if reply is None and request.leaving:
             reply = self.durability.forget(request)
@@ -319,7 +319,7 @@ class Replica:
         """Note what happens to any key, or only to those for which commands wait."""
         self._observed.want(wanted, self._observed.following)
 
-    def unblock(self, request: Request, refusal: Refusal | None = None) -> bool:
+    def unblock(self, request: Request, refusal: ErrorReply | None = None) -> bool:
         """End the wait of a command; False when it does not wait, or is about to get something."""
         blocked = self._waiters.forget(request)
         reply = self.durability.forget(request) if blocked is None else blocked.otherwise
@@ -407,7 +407,7 @@ class Replica:
         """
         return self._executor.begin_install(index)
 
-    def install(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> bool:
+    def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> bool:
         """Go on from a state of another node, which is durably in place here (rule C4).
 
         `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).

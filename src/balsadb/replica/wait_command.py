@@ -15,7 +15,7 @@ from balsadb.raft.types import Index
 from balsadb.replica.request import Command, Request
 
 
-class Durability:
+class WaitCommands:
     """The connections that wait for more copies."""
 
     def __init__(self, node: Node) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from balsadb.kv.apply.blocking import Awaited
+from balsadb.kv.apply.blocking import BlockedOn
 from balsadb.kv.protocol.reply import Blocked
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.store.key_encoding import followed
@@ -33,7 +33,7 @@ class Waiter:
     __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "under_way", "until_ms")
 
     def __init__(
-        self, number: int, request: Request, awaited: Awaited, reply: Blocked, until_ms: int
+        self, number: int, request: Request, awaited: BlockedOn, reply: Blocked, until_ms: int
     ) -> None:
         self.number = number
         """In the order of coming."""
@@ -55,7 +55,7 @@ class Waiters:
 
     def __init__(self) -> None:
         self.by_name: dict[bytes, dict[int, Waiter]] = {}
-        """By the name of a record, then by number, ascending. `Observed.awaited` looks into it."""
+        """By the name of a record, then by number, ascending. `SideEffects.awaited` looks into it."""
         self._by_request: dict[Request, Waiter] = {}
         self._until: list[tuple[int, int, Waiter]] = []
         """A heap of when their times are over."""
@@ -87,7 +87,7 @@ class Waiters:
         return self._by_request.get(request)
 
     def park(
-        self, request: Request, awaited: Awaited, names: list[bytes], reply: Blocked, now_ms: int
+        self, request: Request, awaited: BlockedOn, names: list[bytes], reply: Blocked, now_ms: int
     ) -> Waiter:
         """Let a command wait that has found nothing for the first time."""
         self._number += 1
@@ -120,7 +120,7 @@ class Waiters:
             if change.key is not None and change.key[:length] in counts
         ]
 
-    def rename(self, names_of: Callable[[Awaited], list[bytes]]) -> None:
+    def rename(self, names_of: Callable[[BlockedOn], list[bytes]]) -> None:
         """Have the records of the keys under their new names."""
         self.by_name.clear()
         for waiter in self._by_request.values():  # in the order of coming

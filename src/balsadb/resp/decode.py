@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
 
 BULK_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -58,14 +58,14 @@ class _Aggregate:
 
     def finished(self) -> Reply:
         if self.is_map:
-            return Mapping(list(zip(self.items[::2], self.items[1::2], strict=True)))
+            return MapReply(list(zip(self.items[::2], self.items[1::2], strict=True)))
         return self.items
 
 
 class ReplyParser:
     """Parses the replies of one connection. `feed` returns those that a piece of input completes.
 
-    Error replies are `Refusal` values, null arrays are None, sets are lists. Push messages and attributes
+    Error replies are `ErrorReply` values, null arrays are None, sets are lists. Push messages and attributes
     are refused: our servers send none, and taking one for a reply would shift all later answers.
     """
 
@@ -152,7 +152,7 @@ class ReplyParser:
             raise ProtocolError("a string of a reply is longer than its header says")
         kind = self._bulk_kind
         if kind == b"!":
-            self._deliver(Refusal(text[:-CRLF_BYTES]), replies)
+            self._deliver(ErrorReply(text[:-CRLF_BYTES]), replies)
         else:
             # A verbatim string begins with three characters for its format and a colon.
             self._deliver(text[4:-CRLF_BYTES] if kind == b"=" else text[:-CRLF_BYTES], replies)
@@ -166,7 +166,7 @@ class ReplyParser:
         if kind == b"+":
             self._deliver(Status(text), replies)
         elif kind == b"-":
-            self._deliver(Refusal(text), replies)
+            self._deliver(ErrorReply(text), replies)
         elif kind in (b"$", b"=", b"!"):
             self._begin_bulk(kind, _whole(line, text))
         elif kind in (b"*", b"~", b"%"):

@@ -6,18 +6,18 @@ from typing import Final
 
 from balsadb.kv.protocol.reply import (
     OK,
-    Distinct,
-    Keyed,
-    Mapping,
+    ErrorReply,
+    KeyedReply,
+    MapReply,
+    MultiReply,
     NullArray,
     Pairs,
+    PublishCount,
     Push,
-    Receipt,
-    Refusal,
     Reply,
-    Several,
+    SetReply,
     Status,
-    Text,
+    Verbatim,
 )
 from balsadb.util.doubles import shortest
 
@@ -74,9 +74,9 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
             parts.append(b",%b\r\n" % text if resp3 else b"$%d\r\n%b\r\n" % (len(text), text))
         case Status():
             parts.append(b"+%b\r\n" % reply.text.translate(_LINE_ENDS))
-        case Refusal():
+        case ErrorReply():
             parts.append(b"-%b\r\n" % reply.text.translate(_LINE_ENDS))
-        case Mapping():
+        case MapReply():
             parts.append(b"%%%d\r\n" % len(reply.pairs) if resp3 else b"*%d\r\n" % (2 * len(reply.pairs)))
             for key, value in reply.pairs:
                 _encode(key, resp3, parts)
@@ -88,27 +88,27 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
                     parts.append(b"*2\r\n")
                 _encode(key, resp3, parts)
                 _encode(value, resp3, parts)
-        case Keyed():
+        case KeyedReply():
             parts.append(b"%b%d\r\n" % (b"%" if resp3 else b"*", len(reply.pairs)))
             for key, value in reply.pairs:
                 if not resp3:
                     parts.append(b"*2\r\n")
                 _encode(key, resp3, parts)
                 _encode(value, resp3, parts)
-        case Receipt():
+        case PublishCount():
             parts.append(b":%d\r\n" % reply.message.receivers)
         case Push():
             parts.append(b"%b%d\r\n" % (b">" if resp3 else b"*", len(reply.items)))
             for item in reply.items:
                 _encode(item, resp3, parts)
-        case Several():
+        case MultiReply():
             for one in reply.replies:
                 _encode(one, resp3, parts)
-        case Distinct():
+        case SetReply():
             parts.append(b"~%d\r\n" % len(reply.items) if resp3 else b"*%d\r\n" % len(reply.items))
             for item in reply.items:
                 _encode(item, resp3, parts)
-        case Text():
+        case Verbatim():
             head = b"=%d\r\ntxt:" % (len(reply.text) + 4) if resp3 else b"$%d\r\n" % len(reply.text)
             parts.append(b"%b%b\r\n" % (head, reply.text))
         case NullArray():

@@ -20,7 +20,7 @@ from msgspec import structs
 from balsadb.errors import DataError, EntriesLost, LocalFault
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import Publication
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step
@@ -539,7 +539,7 @@ class Server:
             what = f"server {self.id} acknowledges the state of {index}, which it has not got"
             raise SafetyViolation("durability", what, servers=(self.id,))
 
-    def _replaced(self, state: Bookkeeping) -> None:
+    def _replaced(self, state: StateMetadata) -> None:
         """Note that the state of another server counts here from now on."""
         assert self._driver is not None
         self._world.log_checker.covered(self.id, state.index)

@@ -10,8 +10,8 @@ from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.store.checkpoint import Base
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.checkpoint import Backend
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
 from balsadb.raft.types import NodeId
 from balsadb.sim.bugs import DRIFTS, Bugs, PlantedError
@@ -79,7 +79,7 @@ class Reference(StateMachine):
         """Return what was published since the last time, and forget it with all else that was observed."""
         observed = self.observed
         messages, observed.messages = observed.messages, []
-        observed.changes, observed.uprooted = {}, False
+        observed.changes, observed.database_replaced = {}, False
         return messages
 
     def records(self, database: int, keys: Sequence[bytes]) -> list[Record | None]:
@@ -99,8 +99,8 @@ class WatchedMachine(StateMachine):
     def __init__(
         self,
         members: tuple[NodeId, ...],
-        base: Base,
-        bookkeeping: Bookkeeping | None,
+        base: Backend,
+        bookkeeping: StateMetadata | None,
         cache_bytes_max: int,
         watch: Callable[[int, int, bytes], None],
         order: AppliedOrder,
@@ -114,7 +114,7 @@ class WatchedMachine(StateMachine):
         self._reference = reference
         self._bugs = bugs
 
-    def restore(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> None:
+    def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
         """Go on from a state."""
         super().restore(base, bookkeeping, sessions)
         self.restored_index = bookkeeping.index

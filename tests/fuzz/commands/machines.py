@@ -9,14 +9,14 @@ from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.prefetch import Need, Needs
-from balsadb.kv.protocol.batch import ASKED, encode_batch
-from balsadb.kv.protocol.batch_types import SelectedAsker
+from balsadb.kv.protocol.batch import RUN_AS, encode_batch
+from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
-from balsadb.kv.protocol.reply import Blocked, Refusal, Reply
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.store.headers import is_header
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
@@ -56,7 +56,7 @@ class Machines:
 
     def __init__(self) -> None:
         self.warm = StateMachine([1])
-        self._base = MemoryBase()
+        self._base = MemoryBackend()
         self.cold = StateMachine([1], self._base, None, CACHE_BYTES)
         self._log: list[tuple[int, bytes, object]] = []
         """Time and payload of each entry, and all that the warm machine has shown of it."""
@@ -84,7 +84,7 @@ class Machines:
 
     def _entry(self, step: Step) -> list[Reply]:
         commands, index = list(step.commands), len(self._log) + 1
-        askers = [SelectedAsker(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
+        askers = [SelectedCaller(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
         payload = encode_batch(1, 1, index, commands, askers, max(TYPES, self.warm.level))
         replies, shown = _apply(self.warm, index, step.time_ms, payload)
         self._log.append((step.time_ms, payload, shown))
@@ -121,7 +121,7 @@ class Machines:
         require(held <= allowed, "bounded memory", held, allowed)
 
     def _read(self, argv: list[bytes], step: Step) -> Reply:
-        asked = [ASKED, DEFAULT, b"0", b"%d" % step.database, *argv] if step.database else argv
+        asked = [RUN_AS, DEFAULT, b"0", b"%d" % step.database, *argv] if step.database else argv
         if step.prefetch:
             self._prefetch(lambda needs: self.cold.cold_keys_of([asked], needs), 0)
         replies = []
@@ -158,7 +158,7 @@ class Machines:
             return
         kind = self._read([b"TYPE", key], step).text
         content = self._read((READ_ALL[kind] % key).split(), step)
-        if isinstance(content, Refusal):
+        if isinstance(content, ErrorReply):
             return
         size = len(encode_reply(content, True))
         require(usage >= value_bytes(content) // 2, "MEMORY USAGE counts the elements", key, usage, size)

@@ -11,7 +11,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, UNSHARED
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.sim.commands import CALLABLE, CommandGenerator
 from balsadb.sim.commands.generator import Form
 from balsadb.sim.commands.syntax import draw_words
@@ -56,7 +56,7 @@ def test_every_command_of_the_table_is_drawn_and_succeeds():
                 [reply] = machine.apply_commands(index, 1, index, payload).replies
             generator.learn(argv, reply)
             waiting += generator.remedies()
-            if not isinstance(reply, Refusal):
+            if not isinstance(reply, ErrorReply):
                 missing -= {tuple(argv[:1]), tuple(argv[:2])}
     assert missing == set()
 

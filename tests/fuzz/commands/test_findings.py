@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import Distinct
+from balsadb.kv.protocol.reply import SetReply
 from fuzz.commands.machines import Machines
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
@@ -14,8 +14,8 @@ FIRST = LARGE_KEYS[0].ljust(LARGE_BYTES, b".")
 @pytest.mark.parametrize(
     ("add", "command", "expected"),
     [
-        (b"SADD %b", b"SINTER", Distinct([b"all"])),
-        (b"SADD %b", b"SDIFF", Distinct([FIRST])),
+        (b"SADD %b", b"SINTER", SetReply([b"all"])),
+        (b"SADD %b", b"SDIFF", SetReply([FIRST])),
         (b"SADD %b", b"SINTERCARD 64", 1),
         (b"ZADD %b 1", b"ZINTER 64", [b"all"]),
         (b"ZADD %b 1", b"ZDIFF 64", [FIRST]),

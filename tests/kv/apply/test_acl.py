@@ -8,12 +8,12 @@ from balsadb.kv.apply import acl
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.execution import LOGGED, READS
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.permissions import Rights, is_known
-from balsadb.kv.protocol.batch import ASKED, UnknownFormat, decode_batch, encode_batch
-from balsadb.kv.protocol.batch_types import AskedBatch, Asker
+from balsadb.kv.apply.permissions import Permissions, is_known
+from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encode_batch
+from balsadb.kv.protocol.batch_types import Caller, CallerBatch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
     STATE_VERSION_WITHOUT_TYPES,
     STATE_VERSION_WITHOUT_USERS,
@@ -41,7 +41,7 @@ class Ruled(Fed):
         commands, askers = [], []
         for user, lines in asked:
             name, born = self.who(user)
-            askers.append(Asker(len(commands), len(lines), name, born))
+            askers.append(Caller(len(commands), len(lines), name, born))
             commands += [words(line) for line in lines]
         self.sequence += 1
         outcome = self.apply(encode_batch(1, 1, self.sequence, commands, askers), reads)
@@ -62,7 +62,7 @@ class Ruled(Fed):
 
     def read_as(self, line: str, user: str = "alice"):
         name, born = self.who(user)
-        return self.read([ASKED, name, b"%d" % born, b"0", *words(line)])
+        return self.read([RUN_AS, name, b"%d" % born, b"0", *words(line)])
 
 
 @pytest.fixture
@@ -176,7 +176,7 @@ def test_no_client_gets_at_the_internal_commands_through_a_detour(ruled, line, w
 def test_reads_that_ride_along_have_the_rights_of_their_moment(ruled):
     ruled.set_user("alice", "on +get ~*")
     name, born = ruled.who("alice")
-    read = [ASKED, name, b"%d" % born, b"0", b"GET", b"a"]
+    read = [RUN_AS, name, b"%d" % born, b"0", b"GET", b"a"]
     commands = ["SET a 1", f"ACL.SETUSER {SALT.decode()} alice -get", "SET a 2"]
     replies = ruled.as_users(("default", commands), reads=[(1, read), (3, read)])
     assert replies == ["+OK", b"1", "+OK", "+OK", no("get")]
@@ -187,7 +187,7 @@ def test_reads_that_ride_along_have_the_rights_of_their_moment(ruled):
 
 def test_a_payload_that_is_late_uses_no_right_that_was_taken_away(ruled):
     ruled.set_user("alice", "on +set ~*")
-    late = encode_batch(2, 1, 1, [[b"SET", b"a", b"1"]], [Asker(0, 1, *ruled.who("alice"))])
+    late = encode_batch(2, 1, 1, [[b"SET", b"a", b"1"]], [Caller(0, 1, *ruled.who("alice"))])
     ruled.set_user("alice", "-set")
     assert [plain(reply) for reply in ruled.apply(late).replies] == [no("set")]
 
@@ -329,7 +329,7 @@ def test_everything_about_users_is_bounded(monkeypatch):
 
 
 def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = ruled.machine = StateMachine([1, 2, 3], base)
     ruled.set_user("alice", "on +@all ~*")
     id = ruled.run("SESSION OPEN n 1000000").decode()
@@ -353,11 +353,11 @@ def test_a_digest_covers_the_users(ruled):
 def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
     assert encode_batch(1, 1, 1, [[b"GET", b"a"]])[0] == 1
     assert ruled.machine.freeze().bookkeeping.version == STATE_VERSION_WITHOUT_USERS
-    asked = encode_batch(1, 1, 1, [[b"GET", b"a"]], [Asker(0, 1, b"alice", 5)])
+    asked = encode_batch(1, 1, 1, [[b"GET", b"a"]], [Caller(0, 1, b"alice", 5)])
     assert asked[0] == 2
     batch = decode_batch(asked)
-    assert isinstance(batch, AskedBatch)
-    assert batch.askers == [Asker(0, 1, b"alice", 5)]
+    assert isinstance(batch, CallerBatch)
+    assert batch.askers == [Caller(0, 1, b"alice", 5)]
     with pytest.raises(UnknownFormat, match="format 5 and this BalsaDB reads format 4 at most"):
         decode_batch(b"\x05" + asked[1:])
 
@@ -373,8 +373,8 @@ def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):
 
 
 def test_what_not_all_members_know_is_named_by_no_right_and_no_script(fed):
-    assert Rights(b"u", [b"+cluster|slots"], []).refuse([b"SENTINEL", b"MASTERS"]) is None
-    assert Rights(b"u", [b"+@all", b"-cluster"], []).refuse([b"SENTINEL", b"MASTERS"]) is not None
+    assert Permissions(b"u", [b"+cluster|slots"], []).refuse([b"SENTINEL", b"MASTERS"]) is None
+    assert Permissions(b"u", [b"+@all", b"-cluster"], []).refuse([b"SENTINEL", b"MASTERS"]) is not None
     assert is_known(b"cluster", NEWEST)
     assert not is_known(b"sentinel", NEWEST)
     fed.do(f"RAFT.LEVEL {NEWEST}")

@@ -14,10 +14,10 @@ import pytest
 
 from balsadb.kv.apply.permissions import CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import ASKED, encode_batch
-from balsadb.kv.protocol.batch_types import Asker
+from balsadb.kv.protocol.batch import RUN_AS, encode_batch
+from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from kv.commands.test_against_redis import DRAWN, SHARED, Draw, Redis, Upgraded, fits, is_read, parse, redis
@@ -80,7 +80,7 @@ def test_a_user_may_do_here_what_it_may_do_in_redis(redis, seed):
                 continue
             theirs = parse(redis.ask([[b"ACL", b"DRYRUN", b"alice", *argv]]))
             mine = ours.machine.read([b"ACL.DRYRUN", b"alice", *argv])
-            assert not isinstance(mine, Refusal)
+            assert not isinstance(mine, ErrorReply)
             mine = mine.text if isinstance(mine, Status) else mine
             assert plainly(mine) == plainly(theirs), (words, argv)
             decided.add(plainly(mine).split("'")[0])
@@ -125,7 +125,7 @@ def test_rights_to_every_command_are_those_of_redis(redis, name):
             continue  # Redis takes its only key for none, and lets any user write it
         theirs = parse(redis.ask([[b"ACL", b"DRYRUN", b"alice", *argv]]))
         mine = ours.machine.read([b"ACL.DRYRUN", b"alice", *argv])
-        if not isinstance(mine, Refusal) and not isinstance(theirs, Exception):
+        if not isinstance(mine, ErrorReply) and not isinstance(theirs, Exception):
             mine = mine.text if isinstance(mine, Status) else mine
             assert plainly(mine) == plainly(theirs), (words, argv)
 
@@ -138,8 +138,8 @@ class Users(Upgraded):
         born = 0 if account is None else account.user.born
         index = self.machine.applied_index + 1
         if is_read(argv):
-            return self.machine.read([ASKED, user, b"%d" % born, b"0", *argv])
-        payload = encode_batch(1, 1, index, [argv], [Asker(0, 1, user, born)])
+            return self.machine.read([RUN_AS, user, b"%d" % born, b"0", *argv])
+        payload = encode_batch(1, 1, index, [argv], [Caller(0, 1, user, born)])
         [reply] = self.machine.apply_commands(index, 1, time_ns() // 1_000_000, payload).replies
         return reply
 

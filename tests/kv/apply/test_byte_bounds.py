@@ -10,10 +10,10 @@ from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store import cached_store, expiry_index, headers
-from balsadb.kv.store.cached_store import DeltaStore
-from balsadb.kv.store.expiry_index import Deadlines, make_hint
+from balsadb.kv.store.cached_store import CachedStore
+from balsadb.kv.store.expiry_index import ExpiryIndex, make_hint
 from balsadb.kv.store.headers import Headers
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua.runtime import patterns
 
 MIB = 1024 * 1024
@@ -43,8 +43,8 @@ def test_headers_of_long_keys():
 
 
 def test_hints_of_long_keys_leave_memory_and_are_found_when_they_are_due():
-    base = MemoryBase()
-    index = Deadlines(base)
+    base = MemoryBackend()
+    index = ExpiryIndex(base)
     hints = [make_hint(1 + number, long_key(number, 4_096)) for number in range(4_000)]
     for hint in hints:
         index.set(hint)
@@ -61,7 +61,7 @@ def test_hints_of_long_keys_leave_memory_and_are_found_when_they_are_due():
 
 
 def test_repeated_clearing_of_few_large_values_has_to_wait_for_memory():
-    store, value = DeltaStore(MemoryBase(), 0, 0), bytes(MIB)
+    store, value = CachedStore(MemoryBackend(), 0, 0), bytes(MIB)
     for turn in range(1, 4):
         for number in range(cached_store.CHANGES_BYTES_ABOUT // MIB * 2 // 5):
             store.put(b"%d" % number, (value, turn, number))

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import FORMAT_VERSION, encode_batch
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 
 NAMES = st.sampled_from(
     [*COMMANDS, *[name.lower() for name in COMMANDS], b"gEt", b"Set", b"EXEC", b"EXEC", b"", b"NOSUCH"]
@@ -91,7 +91,7 @@ def test_a_refused_command_changes_nothing(commands):
     for index, argv in enumerate(commands, 1):
         before = records(machine)
         [reply] = machine.apply_commands(index, 1, 1, encode_batch(1, 1, index, [argv])).replies
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             assert records(machine) == before
 
 

@@ -13,7 +13,7 @@ from balsadb.kv.apply import active_expiry, machine
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from kv.conftest import Fed, plain, words
 from kv.delta_model import write
@@ -345,7 +345,7 @@ class Model:
 @given(st.lists(STEPS, max_size=40), st.sampled_from([0, 300, 1_000_000]))
 def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_bytes):
     timed, model = Timed(), Model()
-    timed.machine = StateMachine([1, 2, 3], MemoryBase(), None, cache_bytes)
+    timed.machine = StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes)
     for step in steps:
         if isinstance(step, int):
             timed.clock(step)
@@ -373,7 +373,7 @@ def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_byte
 def test_machines_that_checkpoint_at_different_entries_hold_the_same_after_each(seed):
     """Also while more is due than an entry removes: which keys those are must not depend on memory."""
     draw = random.Random(seed)
-    machines = [StateMachine([1], MemoryBase(), None, cache) for cache in (0, 500, 1_000_000)]
+    machines = [StateMachine([1], MemoryBackend(), None, cache) for cache in (0, 500, 1_000_000)]
     time_ms = 0
     for index in range(1, 150):
         time_ms += draw.choice([0, 0, 5, 60])

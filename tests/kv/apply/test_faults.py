@@ -10,7 +10,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import scripting
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, FRAMES_MAX, EntryFailed, Fault
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.conftest import plain, words
 from kv.delta_model import write
 
@@ -31,7 +31,7 @@ class Log:
     """A machine with the entries that it has applied."""
 
     def __init__(self) -> None:
-        self.base = MemoryBase()
+        self.base = MemoryBackend()
         self.machine = StateMachine([1], self.base)
         self.entries = []
         self.run("RAFT.LEVEL 4")

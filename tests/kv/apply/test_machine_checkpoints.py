@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import STATE_VERSION_WITHOUT_USERS, decode_bookkeeping
 from kv.delta_model import write
 from kv.some_log import MEMBERS, SomeLog
@@ -19,7 +19,7 @@ from kv.some_log import MEMBERS, SomeLog
 LOG = SomeLog(60)
 
 
-def write_all(machine: StateMachine, base: MemoryBase) -> None:
+def write_all(machine: StateMachine, base: MemoryBackend) -> None:
     """Bring all frozen checkpoints to the base, in order."""
     store = machine.store
     while store.checkpoints:
@@ -39,7 +39,7 @@ def write_all(machine: StateMachine, base: MemoryBase) -> None:
 def test_a_machine_that_starts_from_any_checkpoint_goes_on_as_if_it_had_never_stopped(
     checkpoints, cache_bytes
 ):
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = StateMachine(MEMBERS, base, None, cache_bytes)
     for index in checkpoints:
         LOG.apply(machine, index).freeze()
@@ -61,7 +61,7 @@ def test_the_digest_looks_through_checkpoints_that_are_not_written():
 
 def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_index():
     """Rule C2: index, term, log time, configuration, origins, digests - not those of a later entry."""
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = LOG.apply(StateMachine(MEMBERS, base), 35)
     checkpoint = machine.freeze()
     before = (machine.applied_term, machine.log_time_ms, machine.members, machine.configuration)
@@ -79,7 +79,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
 
 
 def test_log_time_does_not_go_back_after_a_restore():
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = StateMachine(MEMBERS, base)
     machine.apply_empty(1, 1, 5_000)
     machine.freeze()
@@ -91,7 +91,7 @@ def test_log_time_does_not_go_back_after_a_restore():
 
 def test_a_restored_machine_skips_what_ran_before_and_runs_what_comes_next():
     """Rules P2 and C1: an entry is never applied twice, nor a payload of it under another index."""
-    base = MemoryBase()
+    base = MemoryBackend()
     machine = StateMachine(MEMBERS, base)
     for index in (1, 2):
         machine.apply_commands(index, 1, 0, encode_batch(1, 4, index, [[b"APPEND", b"k", b"x"]]))
@@ -108,7 +108,7 @@ def test_a_restored_machine_skips_what_ran_before_and_runs_what_comes_next():
 
 def test_restore_replaces_everything_there_was():
     """Rule C4: what this machine had applied beyond or besides the installed state is gone."""
-    base = MemoryBase()
+    base = MemoryBackend()
     other = LOG.apply(StateMachine(MEMBERS, base), 40)
     other.freeze()
     write_all(other, base)

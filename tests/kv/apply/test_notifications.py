@@ -12,7 +12,7 @@ from balsadb.kv.apply.notifications import TOLD
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.event_classes import parse_classes, show_classes
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
 
 SILENT = {
@@ -242,7 +242,7 @@ def test_what_is_wanted_belongs_to_the_state(fed):
     fed.do("CONFIG.EVENTS KEA")
     assert fed.machine.digest() != before
     checkpoint = fed.machine.freeze()
-    found = StateMachine((), MemoryBase(), decode_bookkeeping(encode_bookkeeping(checkpoint.bookkeeping)))
+    found = StateMachine((), MemoryBackend(), decode_bookkeeping(encode_bookkeeping(checkpoint.bookkeeping)))
     assert show_classes(found.events) == b"AKE"
 
 

@@ -16,7 +16,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.checkpoint import SLICE_KEYS
 from balsadb.kv.store.key_encoding import NAMED
 from balsadb.kv.store.lazy_free import PAGE_WORK
-from balsadb.kv.store.memory_backend import MemoryBase, MemoryBatch
+from balsadb.kv.store.memory_backend import MemoryBackend, MemoryBatch
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.kv.types.btree import LEAF_ITEMS, NODE_BYTES
 
@@ -41,7 +41,7 @@ def filled(kind: str, elements: int) -> list[bytes]:
     return [b"ZADD", b"key", *[word for n in range(elements) for word in (b"%d" % n, member(n))]]
 
 
-def write_checkpoint(machine: StateMachine, base: MemoryBase) -> MemoryBatch:
+def write_checkpoint(machine: StateMachine, base: MemoryBackend) -> MemoryBatch:
     """Write what has changed, and return it."""
     checkpoint = machine.freeze()
     while machine.store.count(checkpoint):
@@ -54,16 +54,16 @@ def write_checkpoint(machine: StateMachine, base: MemoryBase) -> MemoryBatch:
 
 
 @cache
-def stored(kind: str, elements: int) -> MemoryBase:
+def stored(kind: str, elements: int) -> MemoryBackend:
     """Return a state on disk with one collection and another key."""
-    machine, base = StateMachine([1]), MemoryBase()
+    machine, base = StateMachine([1]), MemoryBackend()
     commands = [[RAISE_LEVEL, b"%d" % TYPES], [b"SET", b"other", b"value"], filled(kind, elements)]
     assert machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands)).ran
     write_checkpoint(machine, base)
     return base
 
 
-def opened(kind: str, elements: int) -> tuple[StateMachine, MemoryBase]:
+def opened(kind: str, elements: int) -> tuple[StateMachine, MemoryBackend]:
     base = stored(kind, elements).copy()
     return StateMachine([1], base, decode_bookkeeping(base.data)), base
 

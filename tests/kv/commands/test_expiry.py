@@ -10,7 +10,7 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 
 
-class Deadlines:
+class ExpiryIndex:
     """Some deadlines, and which entry removed which of them."""
 
     def __init__(self, *deadlines: int) -> None:
@@ -27,7 +27,7 @@ class Deadlines:
         return len(due)
 
 
-def machine_with(*parts: Deadlines) -> StateMachine:
+def machine_with(*parts: ExpiryIndex) -> StateMachine:
     machine = StateMachine([1])
     machine._expiring = parts
     return machine
@@ -35,13 +35,13 @@ def machine_with(*parts: Deadlines) -> StateMachine:
 
 def test_the_next_deadline_is_the_smallest_of_all_parts():
     assert machine_with().next_deadline_ms is None
-    assert machine_with(Deadlines(), Deadlines()).next_deadline_ms is None
-    assert machine_with(Deadlines(70), Deadlines(), Deadlines(50, 90)).next_deadline_ms == 50
+    assert machine_with(ExpiryIndex(), ExpiryIndex()).next_deadline_ms is None
+    assert machine_with(ExpiryIndex(70), ExpiryIndex(), ExpiryIndex(50, 90)).next_deadline_ms == 50
 
 
 @pytest.mark.parametrize("kind", ["empty", "commands", "duplicate", "malformed", "membership"])
 def test_an_entry_of_any_kind_removes_what_is_due(kind):
-    part = Deadlines(10, 20, 21)
+    part = ExpiryIndex(10, 20, 21)
     machine = machine_with(part)
     machine.apply_commands(1, 1, 5, encode_batch(1, 1, 1, []))
     match kind:
@@ -59,7 +59,7 @@ def test_an_entry_of_any_kind_removes_what_is_due(kind):
 
 
 def test_log_time_decides_and_not_the_stamp_of_a_late_entry():
-    part = Deadlines(30)
+    part = ExpiryIndex(30)
     machine = machine_with(part)
     machine.apply_empty(1, 1, 25)
     machine.apply_empty(2, 1, 10)
@@ -69,7 +69,7 @@ def test_log_time_decides_and_not_the_stamp_of_a_late_entry():
 
 
 def test_an_entry_removes_a_bounded_number_of_all_parts_together():
-    first, second = Deadlines(*range(700)), Deadlines(*range(2_000))
+    first, second = ExpiryIndex(*range(700)), ExpiryIndex(*range(2_000))
     machine = machine_with(first, second)
     counts = []
     for index in range(1, 5):
@@ -81,7 +81,7 @@ def test_an_entry_removes_a_bounded_number_of_all_parts_together():
 
 
 def test_nothing_is_asked_of_the_parts_behind_the_limit():
-    class Strict(Deadlines):
+    class Strict(ExpiryIndex):
         def expire(self, index: int, now_ms: int, limit: int) -> int:
             assert limit > 0
             return super().expire(index, now_ms, limit)

@@ -7,7 +7,7 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.reply import Mapping, Reply
+from balsadb.kv.protocol.reply import MapReply, Reply
 
 
 def at(machine: StateMachine, time_ms: int, *commands: str) -> list[Reply]:
@@ -21,7 +21,7 @@ def test_a_field_is_there_until_its_moment() -> None:
     machine = StateMachine([1])
     assert at(machine, 1_000, "HSET h a 1 b 2", "HEXPIREAT h 5 FIELDS 2 a c") == [2, [1, -2]]
     assert at(machine, 4_999, "HEXPIRETIME h FIELDS 3 a b c", "HLEN h") == [[5, -1, -2], 2]
-    assert at(machine, 5_000, "HGETALL h", "HPEXPIRE h 1 FIELDS 1 b") == [Mapping([(b"b", b"2")]), [1]]
+    assert at(machine, 5_000, "HGETALL h", "HPEXPIRE h 1 FIELDS 1 b") == [MapReply([(b"b", b"2")]), [1]]
     assert at(machine, 5_001, "EXISTS h") == [0]
 
 

@@ -14,7 +14,7 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import SCRIPTS_MAX, VALUE_BYTES_MAX
 from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.lua.runtime.values import Table
 from kv.apply.test_machine_checkpoints import write_all
@@ -111,7 +111,7 @@ def test_they_are_in_checkpoints_and_digests(fed):
         machine.do("FCALL write 1 k v")
     digest = fed.machine.digest()
     assert digest != other.machine.digest()
-    base = MemoryBase()
+    base = MemoryBackend()
     fed.machine.freeze()
     write_all(fed.machine, base)
     again = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data))

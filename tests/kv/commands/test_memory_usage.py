@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.kv.store.pages import ITEM_BYTES, PAGE_BYTES, UNKNOWN, Collection, Leaf
 from balsadb.kv.types import sizes
@@ -41,7 +41,7 @@ def item_bytes(fed: Fed) -> int:
 
 
 def restart(fed: Fed) -> None:
-    base = MemoryBase()
+    base = MemoryBackend()
     write_checkpoint(fed.machine, base)
     fed.machine = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data), cache_bytes_max=1)
 
@@ -105,7 +105,7 @@ def test_a_collection_of_before_the_upgrade_is_counted_once_it_has_been_small():
     assert fed.data()[b"key"][0].item_bytes == item_bytes(fed)
 
 
-class CountingBase(MemoryBase):
+class CountingBase(MemoryBackend):
     reads = 0
 
     def get(self, key):

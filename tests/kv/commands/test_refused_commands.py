@@ -12,7 +12,7 @@ from balsadb.errors import CommandError
 from balsadb.kv.apply.execution import run_inside
 from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, REPLY_TOO_LONG
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, ITEMS_MAX, KEY_BYTES_MAX, REPLY_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.types import btree
 from kv.commands.test_against_redis import Ours, Upgraded
 from kv.commands.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, WAITING, Draw
@@ -61,7 +61,7 @@ def with_pages() -> Upgraded:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, REPLY_TOO_LONG], ids=["key", "entry", "reply"])
-def test_a_command_that_meets_a_limit_changes_nothing(monkeypatch, cause: Refusal) -> None:
+def test_a_command_that_meets_a_limit_changes_nothing(monkeypatch, cause: ErrorReply) -> None:
     if cause is REPLY_TOO_LONG:
         monkeypatch.setattr(btree, "REPLY_BYTES_MAX", 100)
     draw, moves, met = Draw(0, GRAMMAR + FIELD_EXPIRY + WAITING), Draw(0, MOVES), 0
@@ -125,7 +125,7 @@ def giants() -> Upgraded:
 def test_too_much_work_is_refused_with_what_to_use(command: str, instead: str) -> None:
     do(giants(), "SADD", "one", "other")
     reply = do(giants(), *command.split())
-    assert isinstance(reply, Refusal)
+    assert isinstance(reply, ErrorReply)
     assert f"use {instead}" in reply.text.decode()
     assert (do(giants(), "EXISTS", "to"), do(giants(), "LLEN", "list")) == (0, ITEMS_MAX + 1)
 
@@ -210,7 +210,7 @@ def test_fields_are_told_however_large_their_values_are() -> None:
 def test_export_and_import_read_large_elements_in_smaller_slices(kind: str, key: bytes) -> None:
     def ask(*words: str | bytes | int) -> Reply:
         reply = heavy().machine.read([word if type(word) is bytes else str(word).encode() for word in words])
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             raise CommandError(reply.text.decode())
         return reply
 
@@ -237,4 +237,4 @@ def test_replies_count_as_older_members_count_them_until_all_have_the_types() ->
 )
 def test_an_index_past_64_bits_is_refused(command: str) -> None:
     for number in 2**63, -(2**63) - 1:
-        assert isinstance(do(with_pages(), *command.split(), number), Refusal)
+        assert isinstance(do(with_pages(), *command.split(), number), ErrorReply)

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import key_scans
-from balsadb.kv.protocol.batch import ASKED
+from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store.key_encoding import key_prefix
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_expiring_keys import Timed, write_checkpoints
 
 
@@ -114,7 +114,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(
     draw: random.Random, cache_bytes, count
 ):
     timed = Timed()
-    timed.machine = StateMachine([1, 2, 3], MemoryBase(), None, cache_bytes)
+    timed.machine = StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes)
     constant = {b"c%d" % number for number in range(draw.randrange(1, 25))}
     timed.batch(*[[b"SET", key, b"v"] for key in sorted(constant)])
     changing = [b"%c%d" % (draw.choice(b"bcd"), number) for number in range(100, 120)]
@@ -258,7 +258,7 @@ def test_a_scan_compares_few_keys_however_many_have_changed(timed):
 
 def test_keys_are_prefetched_from_the_database_that_is_scanned(timed):
     space = timed.machine._space
-    asked = [ASKED, b"default", b"0", b"3"]
+    asked = [RUN_AS, b"default", b"0", b"3"]
     prefix = key_prefix(space.databases.generations[3])
     assert key_scans.place([*asked, b"SCAN", b"0"], space) == (prefix, key_scans.SCAN_KEYS_MAX)
     assert key_scans.place([*asked, b"KEYS", b"a*"], space) == (prefix + b"a", key_scans.KEYS_MAX)

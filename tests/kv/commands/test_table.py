@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.describe import describe
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, unknown_command, wrong_arity
-from balsadb.kv.protocol.reply import Distinct
+from balsadb.kv.protocol.reply import SetReply
 from command_tables import DOCUMENTATION, written
 
 
@@ -60,7 +60,7 @@ def test_a_description_has_the_ten_parts_of_redis_7(command):
     assert isinstance(description, list)
     assert len(description) == 10
     subcommands = description[9]
-    assert subcommands == Distinct([]) or all(len(part) == 10 for part in subcommands)
+    assert subcommands == SetReply([]) or all(len(part) == 10 for part in subcommands)
 
 
 def test_refusals_repeat_a_clients_words_shortened_and_on_one_line():

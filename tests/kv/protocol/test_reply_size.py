@@ -11,19 +11,19 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import AGREED, ROBUST
 from balsadb.kv.protocol.reply import (
     Blocked,
-    Distinct,
-    Keyed,
-    Mapping,
+    ErrorReply,
+    KeyedReply,
+    MapReply,
+    MultiReply,
     NullArray,
     Pairs,
     Publication,
+    PublishCount,
     Push,
-    Receipt,
-    Refusal,
     Reply,
-    Several,
+    SetReply,
     Status,
-    Text,
+    Verbatim,
 )
 from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -39,16 +39,16 @@ SIZES: list[tuple[Reply, int, int, int]] = [
     (NullArray(), 0, 16, 16),
     (Blocked(0, None, (1, 0)), 0, 16, 16),
     (Status(LONG), 0, 1_016, 1_016),
-    (Refusal(LONG), 0, 1_016, 1_016),
-    (Text(LONG), 0, 1_016, 1_016),
-    (Receipt(Publication(b"ch", LONG, False)), 0, 16, 1_018),
+    (ErrorReply(LONG), 0, 1_016, 1_016),
+    (Verbatim(LONG), 0, 1_016, 1_016),
+    (PublishCount(Publication(b"ch", LONG, False)), 0, 16, 1_018),
     ([LONG, [LONG, None]], 2_000, 2_080, 1_080),
-    (Distinct([LONG]), 1_000, 1_032, 1_032),
+    (SetReply([LONG]), 1_000, 1_032, 1_032),
     (Push([LONG]), 1_000, 1_032, 1_032),
-    (Several([LONG]), 1_000, 1_032, 1_032),
-    (Mapping([(b"k", LONG)]), 1_001, 1_049, 1_049),
+    (MultiReply([LONG]), 1_000, 1_032, 1_032),
+    (MapReply([(b"k", LONG)]), 1_001, 1_049, 1_049),
     (Pairs([(LONG, 1.0)]), 1_000, 1_048, 1_048),
-    (Keyed([(b"k", [LONG])]), 1_001, 1_065, 1_065),
+    (KeyedReply([(b"k", [LONG])]), 1_001, 1_065, 1_065),
 ]
 """A reply with the bytes of its values, what it counts for in a session, and what it keeps in memory."""
 

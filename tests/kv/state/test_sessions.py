@@ -20,7 +20,7 @@ from balsadb.kv.protocol.limits import (
     SESSION_WINDOW,
 )
 from balsadb.kv.state.sessions import round_up
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from kv.conftest import Fed, plain, words
 from kv.delta_model import write
@@ -60,9 +60,9 @@ def timed() -> Timed:
     return Timed()
 
 
-def reborn(machine: StateMachine, base: MemoryBase | None = None) -> StateMachine:
+def reborn(machine: StateMachine, base: MemoryBackend | None = None) -> StateMachine:
     """The machine that a start makes of a checkpoint of this one."""
-    base = MemoryBase() if base is None else base
+    base = MemoryBackend() if base is None else base
     checkpoint = machine.freeze()
     while machine.store.count(checkpoint):
         pass
@@ -428,14 +428,14 @@ class TestCheckpoints:
         checkpoint = timed.machine.freeze()
         timed.do(f"ONCE {id} 2 2 INCR k")
         timed.do(f"SESSION CLOSE {id}")
-        base = MemoryBase()
+        base = MemoryBackend()
         while timed.machine.store.count(checkpoint):
             pass
         write(base, checkpoint)
         assert StateMachine([1], base, decode_bookkeeping(base.data)).digest() == digest
 
     def test_a_checkpoint_writes_only_what_changed(self, timed):
-        base = MemoryBase()
+        base = MemoryBackend()
         ids = [timed.open(f"n{n}") for n in range(50)]
         reborn(timed.machine, base)
         timed.do(f"ONCE {ids[7]} 1 1 INCR k")
@@ -458,7 +458,7 @@ class TestCheckpoints:
 
     def test_a_session_that_can_not_be_read_stops_the_start(self, timed):
         id = timed.open()
-        base = MemoryBase()
+        base = MemoryBackend()
         reborn(timed.machine, base)
         for data in (b"", b"\x93\x01\x02\x03", base.stored_sessions[id.encode()][:-1]):
             base.stored_sessions[id.encode()] = data
@@ -537,7 +537,7 @@ class Model:
 @settings(max_examples=200, deadline=None)
 @given(STEPS)
 def test_whatever_is_sent_runs_as_in_the_model(steps):
-    timed, twin, model, base = Timed(), Timed(), Model(), MemoryBase()
+    timed, twin, model, base = Timed(), Timed(), Model(), MemoryBackend()
     model.began = 1_000
     ids = dict.fromkeys(range(3), "nobody")
     timed.batch(), twin.batch()

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from balsadb.kv.protocol.features import TYPES
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_acl import SALT, Ruled
 from kv.state.test_sessions import EXPIRED, reborn
 
@@ -131,7 +131,7 @@ def test_no_right_is_given_to_a_command_that_older_members_do_not_know():
 
 @pytest.mark.parametrize("seed", range(5))
 def test_what_each_user_has_is_known_after_all_that_may_happen(ruled, seed):
-    draw, base, ids = random.Random(seed), MemoryBase(), dict.fromkeys(["alice", "bob", "default"], "none")
+    draw, base, ids = random.Random(seed), MemoryBackend(), dict.fromkeys(["alice", "bob", "default"], "none")
     for _ in range(300):
         user = draw.choice([*ids])
         match draw.randrange(6):

@@ -8,13 +8,13 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from balsadb.errors import InvariantError
 from balsadb.kv.store import cached_store, expiry_index
-from balsadb.kv.store.cached_store import DeltaStore
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.cached_store import CachedStore
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.records import encode_record
 from kv.delta_model import DeltaModel, bookkeeping, in_memory, records, write
 
 
-class Watched(MemoryBase):
+class Watched(MemoryBackend):
     """A base that notes every look at it."""
 
     def __init__(self) -> None:
@@ -44,14 +44,14 @@ def base():
     return Watched()
 
 
-def store_over(base, cache_bytes: int = 1_000_000, **records: bytes) -> DeltaStore:
+def store_over(base, cache_bytes: int = 1_000_000, **records: bytes) -> CachedStore:
     """A store that starts on a base with these records and nothing in memory."""
-    maker = DeltaStore(base, 0, 0)
+    maker = CachedStore(base, 0, 0)
     for key, value in records.items():
         maker.put(key.encode(), (value, 1, 0))
     written(maker, base)
     base.looks.clear()
-    return DeltaStore(base, len(records), cache_bytes)
+    return CachedStore(base, len(records), cache_bytes)
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ def small_generations(monkeypatch):
 @pytest.mark.usefixtures("small_generations")
 def test_any_history_is_answered_as_by_one_dict():
     class OverMemory(DeltaModel):
-        new_base = MemoryBase
+        new_base = MemoryBackend
 
     run_state_machine_as_test(
         OverMemory, settings=settings(max_examples=60, stateful_step_count=40, deadline=None)
@@ -121,7 +121,7 @@ def test_a_key_is_read_from_the_base_once(base):
 
 
 def test_what_a_written_checkpoint_changed_stays_in_memory_as_long_as_it_fits(base):
-    store = DeltaStore(base, 0, 1_000_000)
+    store = CachedStore(base, 0, 1_000_000)
     store.put(b"a", (b"1", 1, 0))
     store.put(b"b", (b"2", 1, 1))
     store.remove(b"b")
@@ -134,7 +134,7 @@ def test_what_a_written_checkpoint_changed_stays_in_memory_as_long_as_it_fits(ba
 def test_a_few_keys_that_are_overwritten_for_ever_never_have_to_leave_memory(base):
     """Their former records fill it, which are of no use."""
     keys = [b"%d" % number for number in range(100)]
-    store = DeltaStore(base, 0, 5 * len(keys) * cached_store.RECORD_MEMORY_BYTES)
+    store = CachedStore(base, 0, 5 * len(keys) * cached_store.RECORD_MEMORY_BYTES)
     for round in range(30):
         for position, key in enumerate(keys):
             store.put(key, (b"%d" % round, round, position))
@@ -163,7 +163,7 @@ def test_large_values_that_are_read_make_room_by_as_much_as_they_take(base):
 
 
 def test_without_room_a_written_checkpoint_is_forgotten_but_what_changed_since_is_not(base):
-    store = DeltaStore(base, 0, 0)
+    store = CachedStore(base, 0, 0)
     store.put(b"a", (b"1", 1, 0))
     store.put(b"b", (b"1", 1, 1))
     first = store.freeze(bookkeeping(1))
@@ -206,9 +206,9 @@ def test_a_removal_that_is_not_written_is_not_forgotten_with_an_earlier_one(base
     assert len(store) == 0
 
 
-def forgetful_store(base) -> DeltaStore:
+def forgetful_store(base) -> CachedStore:
     """A store that keeps nothing in memory that is written, and remembers a key or two of what it had."""
-    return DeltaStore(base, 0, 0)
+    return CachedStore(base, 0, 0)
 
 
 def test_a_key_that_had_to_leave_memory_is_set_again_without_a_look_at_the_disk(base):
@@ -269,7 +269,7 @@ def test_nothing_is_known_to_be_on_disk_after_everything_was_cleared_or_replaced
 
 
 def test_a_frozen_checkpoint_does_not_change_any_more(base):
-    store = DeltaStore(base, 0, 1_000)
+    store = CachedStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
     checkpoint = store.freeze(bookkeeping(1))
     store.put(b"a", (b"2", 2, 0))
@@ -279,7 +279,7 @@ def test_a_frozen_checkpoint_does_not_change_any_more(base):
 
 def test_a_record_stays_as_it_was_read_when_its_key_is_set_again(base):
     """`GETSET` answers with the former one."""
-    store = DeltaStore(base, 0, 1_000)
+    store = CachedStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
     former = store.get(b"a")
     store.put(b"a", (b"2", 2, 0, 99))
@@ -287,7 +287,7 @@ def test_a_record_stays_as_it_was_read_when_its_key_is_set_again(base):
 
 
 def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_checkpoint(base):
-    store = DeltaStore(base, 0, 1_000)
+    store = CachedStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
     first = store._part(b"a")[b"a"]
     store.put(b"a", (b"2", 2, 0))
@@ -298,7 +298,7 @@ def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_checkp
 
 
 def test_the_size_of_a_checkpoint_counts_every_write_to_it(base):
-    store = DeltaStore(base, 0, 1_000)
+    store = CachedStore(base, 0, 1_000)
     for _ in range(3):
         store.put(b"key", (b"value", 1, 0))
     assert store.changed_bytes == 24
@@ -308,7 +308,7 @@ def test_the_size_of_a_checkpoint_counts_every_write_to_it(base):
 
 
 def test_only_the_oldest_checkpoint_is_written_next(base):
-    store = DeltaStore(base, 0, 1_000)
+    store = CachedStore(base, 0, 1_000)
     store.freeze(bookkeeping(1))
     second = store.freeze(bookkeeping(2))
     with pytest.raises(InvariantError, match="the checkpoint at 2 is written and is not the oldest"):

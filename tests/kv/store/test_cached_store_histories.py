@@ -1,4 +1,4 @@
-"""Long random histories of a `DeltaStore` with hardly any memory, where a worker's answers come late."""
+"""Long random histories of a `CachedStore` with hardly any memory, where a worker's answers come late."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from balsadb.kv.store import cached_store
-from balsadb.kv.store.cached_store import DeltaStore
-from balsadb.kv.store.existence_filter import Presence
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.cached_store import CachedStore
+from balsadb.kv.store.existence_filter import ExistenceFilter
+from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.delta_model import bookkeeping, in_memory, write
 
 STEPS = 500
@@ -23,9 +23,9 @@ class History:
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
         choice = self.random.choice
-        self.base = MemoryBase()
-        self.store = DeltaStore(self.base, 0, choice([600, 1_500, 3_000]))
-        self.store._present = Presence(choice([0, 128, 4_096]))
+        self.base = MemoryBackend()
+        self.store = CachedStore(self.base, 0, choice([600, 1_500, 3_000]))
+        self.store._present = ExistenceFilter(choice([0, 128, 4_096]))
         self.keys = [b"%d" % number for number in range(choice([4, 12, 40]))]
         self.clears = choice([0, 0, 1])
         self.model: dict[bytes, Any] = {}

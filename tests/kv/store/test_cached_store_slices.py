@@ -8,26 +8,26 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.kv.store import cached_store, lazy_free
-from balsadb.kv.store.cached_store import COUNTED_KEYS, DeltaStore
+from balsadb.kv.store.cached_store import COUNTED_KEYS, CachedStore
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.store.expiry_index import make_hint
-from balsadb.kv.store.memory_backend import MemoryBase
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
+from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from kv.delta_model import in_memory
 
 KEYS = 5 * SLICE_KEYS
 
 
-def bookkeeping(index: int) -> Bookkeeping:
-    return Bookkeeping(STATE_VERSION, index, 1, 0, (1,), b"", (), ())
+def bookkeeping(index: int) -> StateMetadata:
+    return StateMetadata(STATE_VERSION, index, 1, 0, (1,), b"", (), ())
 
 
-def set_keys(store: DeltaStore, revision: int) -> None:
+def set_keys(store: CachedStore, revision: int) -> None:
     for number in range(KEYS):
         store.put(b"key:%d" % number, (b"v", revision, 0))
 
 
-def write(store: DeltaStore, base: MemoryBase, checkpoint: Checkpoint) -> None:
+def write(store: CachedStore, base: MemoryBackend, checkpoint: Checkpoint) -> None:
     batch = base.batch()
     for _ in checkpoint.build(batch):
         pass
@@ -35,14 +35,14 @@ def write(store: DeltaStore, base: MemoryBase, checkpoint: Checkpoint) -> None:
     store.written(checkpoint)
 
 
-def known(store: DeltaStore) -> int:
+def known(store: CachedStore) -> int:
     """Number of keys whose record is in memory."""
     return sum(store.is_resident(b"key:%d" % number) for number in range(KEYS))
 
 
 def test_a_large_checkpoint_is_forgotten_a_slice_at_a_time():
-    base = MemoryBase()
-    store = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    store = CachedStore(base, 0, 0)
     set_keys(store, 1)
     write(store, base, store.freeze(bookkeeping(1)))
     left = [known(store)]
@@ -54,8 +54,8 @@ def test_a_large_checkpoint_is_forgotten_a_slice_at_a_time():
 
 
 def test_what_changes_while_a_checkpoint_is_being_forgotten_stays():
-    base = MemoryBase()
-    store = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    store = CachedStore(base, 0, 0)
     set_keys(store, 1)
     write(store, base, store.freeze(bookkeeping(1)))
     set_keys(store, 2)
@@ -66,25 +66,25 @@ def test_what_changes_while_a_checkpoint_is_being_forgotten_stays():
 
 
 def test_a_new_base_is_not_mixed_with_what_was_still_to_be_forgotten():
-    base = MemoryBase()
-    store = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    store = CachedStore(base, 0, 0)
     set_keys(store, 1)
     write(store, base, store.freeze(bookkeeping(1)))
-    store.restore(MemoryBase(), 0)
+    store.restore(MemoryBackend(), 0)
     set_keys(store, 2)
     while store.trim():
         pass
     assert known(store) == KEYS
 
 
-def overwritten_blindly() -> tuple[DeltaStore, Checkpoint, MemoryBase]:
+def overwritten_blindly() -> tuple[CachedStore, Checkpoint, MemoryBackend]:
     """A store that has overwritten all keys of its base without a look, in a checkpoint that is to be
     counted."""
-    base = MemoryBase()
-    before = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    before = CachedStore(base, 0, 0)
     set_keys(before, 1)
     write(before, base, before.freeze(bookkeeping(1)))
-    store = DeltaStore(base, KEYS, 0)
+    store = CachedStore(base, KEYS, 0)
     set_keys(store, 2)
     return store, store.freeze(bookkeeping(2)), base
 
@@ -110,13 +110,13 @@ def test_keys_that_were_counted_meanwhile_are_not_counted_again():
 
 def test_reading_alone_keeps_memory_within_the_bound():
     """No client writes and no checkpoint is made, so nothing but the reads themselves makes room."""
-    base = MemoryBase()
-    before = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    before = CachedStore(base, 0, 0)
     keys = [b"key:%d" % number for number in range(16 * SLICE_KEYS)]
     for key in keys:
         before.put(key, (b"v", 1, 0))
     write(before, base, before.freeze(bookkeeping(1)))
-    store = DeltaStore(base, len(keys), 0)
+    store = CachedStore(base, len(keys), 0)
     for start in range(0, len(keys), 4 * SLICE_KEYS):
         some = keys[start : start + 4 * SLICE_KEYS]
         store.prefetched(some, base.get_many(some), store.forgotten)
@@ -126,14 +126,14 @@ def test_reading_alone_keeps_memory_within_the_bound():
     assert sum(map(store.is_resident, keys)) <= SLICE_KEYS
 
 
-def hint_all(store: DeltaStore) -> None:
+def hint_all(store: CachedStore) -> None:
     store.hint(make_hint(5, b"key:1"), True)
 
 
 def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoint():
     """Rule S5: no loop over the keys, in memory or on disk."""
-    base = MemoryBase()
-    store = DeltaStore(base, 0, 0)
+    base = MemoryBackend()
+    store = CachedStore(base, 0, 0)
     set_keys(store, 1)
     hint_all(store)
     write(store, base, store.freeze(bookkeeping(1)))
@@ -170,7 +170,7 @@ def test_memory_grows_in_small_steps_however_much_there_is(monkeypatch):
     """A dict of three million keys stood still for longer than an election timeout when it grew."""
     monkeypatch.setattr(cached_store, "PART_KEYS", 32)
     keys = [b"key:%d" % number for number in range(32_000)]
-    store = DeltaStore(MemoryBase(), 0, len(keys) * cached_store.RECORD_MEMORY_BYTES)
+    store = CachedStore(MemoryBackend(), 0, len(keys) * cached_store.RECORD_MEMORY_BYTES)
     for number, key in enumerate(keys, 1):
         store.put(key, (b"", number, 0))
     assert len(in_memory(store)) == len(keys)
@@ -180,10 +180,10 @@ def test_memory_grows_in_small_steps_however_much_there_is(monkeypatch):
 def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
     monkeypatch.setattr(cached_store, "PART_KEYS", 32)
     monkeypatch.setattr(lazy_free, "WHOLE_KEYS", 64)
-    store = DeltaStore(MemoryBase(), 0, 1_000_000)
+    store = CachedStore(MemoryBackend(), 0, 1_000_000)
     for number in range(3 * SLICE_KEYS):
         store.put(b"%d" % number, (b"", number, 0))
-    store.restore(MemoryBase(), 0)
+    store.restore(MemoryBackend(), 0)
     assert not in_memory(store)
     slices = 1
     while store.trim():
@@ -193,7 +193,7 @@ def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
 
 
 def test_a_flush_replaces_a_bounded_number_of_parts_however_large_memory_is():
-    store = DeltaStore(MemoryBase(), 0, 64 * 2**30)
+    store = CachedStore(MemoryBackend(), 0, 64 * 2**30)
     for number in range(3 * cached_store.PARTS_MAX):
         store.put(b"%d" % number, (b"", number, 0))
     store.clear()
@@ -202,7 +202,7 @@ def test_a_flush_replaces_a_bounded_number_of_parts_however_large_memory_is():
 
 def test_a_thousand_times_nothing_leaves_nothing_behind():
     """One entry may hold thousands of FLUSHALLs, and each made all of memory anew."""
-    store = DeltaStore(MemoryBase(), 0, 1_000_000)
+    store = CachedStore(MemoryBackend(), 0, 1_000_000)
     store.put(b"a", (b"", 1, 0))
     for _ in range(1_000):
         store.clear()
@@ -212,7 +212,7 @@ def test_a_thousand_times_nothing_leaves_nothing_behind():
 
 def test_repeated_clearing_of_all_keys_has_to_wait_for_memory(monkeypatch):
     monkeypatch.setattr(cached_store, "CHANGES_ABOUT", 100)
-    store = DeltaStore(MemoryBase(), 0, 0)
+    store = CachedStore(MemoryBackend(), 0, 0)
     for turn in range(1, 4):
         for number in range(100):
             store.put(b"%d" % number, (b"", turn, number))
@@ -225,7 +225,7 @@ def test_repeated_clearing_of_all_keys_has_to_wait_for_memory(monkeypatch):
 
 def test_the_collector_of_garbage_knows_all_of_memory_before_there_is_a_record():
     """Else a server can't tell it to spare what is there, and a million records would be searched."""
-    store = DeltaStore(MemoryBase(), 0, 1_000_000)
+    store = CachedStore(MemoryBackend(), 0, 1_000_000)
     assert all(map(gc.is_tracked, store._parts))
     store.put(b"a", (b"", 1, 0))
     store.clear()
@@ -240,7 +240,7 @@ def test_a_slice_is_short_work_when_the_keys_of_a_checkpoint_have_changed_again(
             looks.append(key)
             return super().__getitem__(key)
 
-    store = DeltaStore(MemoryBase(), 0, 1 << 20)
+    store = CachedStore(MemoryBackend(), 0, 1 << 20)
     set_keys(store, 1)
     checkpoint = store.freeze(bookkeeping(1))
     checkpoint.layer.changes = Counted(checkpoint.changes)
@@ -254,8 +254,8 @@ CHANGES = st.tuples(st.sampled_from(["set", "set", "remove", "freeze", "write", 
 
 @given(st.lists(CHANGES, min_size=20, max_size=120), st.integers(1, 4))
 def test_slices_have_the_newest_of_each_key_through_all_checkpoints(changes, count):
-    base = MemoryBase()
-    store = DeltaStore(base, 0, 1 << 20)
+    base = MemoryBackend()
+    store = CachedStore(base, 0, 1 << 20)
     deadlines: dict[bytes, int] = {}
     for index, (change, number) in enumerate([*changes, ("scan", 0)], 1):
         key = b"%02d" % number

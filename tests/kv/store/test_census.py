@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.kv.store.pages import TYPE_NAMES
 from kv.apply.test_machine_checkpoints import write_all
@@ -35,7 +35,7 @@ def test_keys_are_counted_by_type_through_all_commands_and_restarts(seed: int) -
     ours, seen = Upgraded(), set()
     draws = Draw(seed, GRAMMAR + FIELD_EXPIRY), Draw(seed, COMING_AND_GOING)
     base = ours.machine.store.base
-    assert isinstance(base, MemoryBase)
+    assert isinstance(base, MemoryBackend)
     for step in range(1_500):
         commands = [draws[number == step % 4].command() for number in range(4)]
         ours.ask([[b"EXEC", b"4"], *commands] if step % 3 == 0 else commands, [])

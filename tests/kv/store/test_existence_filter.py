@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from mmap import PAGESIZE
 
-from balsadb.kv.store.existence_filter import BUCKET_BYTES, MARK_BYTES, Presence
+from balsadb.kv.store.existence_filter import BUCKET_BYTES, MARK_BYTES, ExistenceFilter
 
 
 def keys(count: int, start: int = 0) -> list[bytes]:
@@ -13,7 +13,7 @@ def keys(count: int, start: int = 0) -> list[bytes]:
 
 
 def test_what_was_added_is_there_and_nothing_else():
-    presence = Presence(1 << 20)
+    presence = ExistenceFilter(1 << 20)
     for key in keys(1000):
         presence.add(key)
     assert all(key in presence for key in keys(1000))
@@ -21,16 +21,18 @@ def test_what_was_added_is_there_and_nothing_else():
 
 
 def test_adding_a_key_returns_whether_it_was_known():
-    presence = Presence(1 << 20)
+    presence = ExistenceFilter(1 << 20)
     assert [presence.add(b"key"), presence.add(b"key"), presence.add(b"other")] == [False, True, False]
 
 
 def test_with_another_secret_keys_have_other_marks():
-    assert Presence(1 << 20, b"one")._place(b"key") != Presence(1 << 20, b"other")._place(b"key")
+    assert ExistenceFilter(1 << 20, b"one")._place(b"key") != ExistenceFilter(1 << 20, b"other")._place(
+        b"key"
+    )
 
 
 def test_what_was_discarded_is_not_there():
-    presence = Presence(1 << 20)
+    presence = ExistenceFilter(1 << 20)
     for key in keys(100):
         presence.add(key)
         presence.add(key)
@@ -41,7 +43,7 @@ def test_what_was_discarded_is_not_there():
 
 
 def test_nothing_is_there_after_a_clear():
-    presence = Presence(1 << 20)
+    presence = ExistenceFilter(1 << 20)
     for key in keys(100):
         presence.add(key)
     presence.clear()
@@ -49,7 +51,7 @@ def test_nothing_is_there_after_a_clear():
 
 
 def test_a_full_one_forgets_what_came_first():
-    presence = Presence(0)  # a single bucket
+    presence = ExistenceFilter(0)  # a single bucket
     room = BUCKET_BYTES // MARK_BYTES
     for key in keys(room + 3):
         presence.add(key)
@@ -57,7 +59,7 @@ def test_a_full_one_forgets_what_came_first():
 
 
 def test_it_holds_nearly_as_many_keys_as_it_has_room_for_at_half_load():
-    presence = Presence(MARK_BYTES * 20_000)
+    presence = ExistenceFilter(MARK_BYTES * 20_000)
     for key in keys(10_000):
         presence.add(key)
     assert sum(key in presence for key in keys(10_000)) > 9_500
@@ -65,7 +67,7 @@ def test_it_holds_nearly_as_many_keys_as_it_has_room_for_at_half_load():
 
 def test_whatever_happens_it_knows_nothing_that_is_not_so():
     rng = random.Random(1)
-    presence, model = Presence(3 * BUCKET_BYTES), set()
+    presence, model = ExistenceFilter(3 * BUCKET_BYTES), set()
     known = 0
     for _ in range(20_000):
         key = b"%d" % rng.randrange(60)
@@ -86,10 +88,10 @@ def test_whatever_happens_it_knows_nothing_that_is_not_so():
 
 def test_a_mark_that_two_others_happen_to_contain_is_discarded_all_the_same(monkeypatch):
     """It would be found when one of the two is gone, and say of a key that it is there."""
-    monkeypatch.setattr(Presence, "_place", lambda self, key: (0, key))
+    monkeypatch.setattr(ExistenceFilter, "_place", lambda self, key: (0, key))
     hidden = b"end" + b"begin"
     before, behind = b"12345" + b"end", b"begin" + b"678"
-    presence = Presence(0)
+    presence = ExistenceFilter(0)
     for mark in (hidden, behind, before):  # the newest stands first
         presence.add(mark)
     assert hidden in presence
@@ -102,6 +104,6 @@ def test_a_mark_that_two_others_happen_to_contain_is_discarded_all_the_same(monk
 
 def test_behind_the_last_bucket_there_is_memory():
     """`mmap.find` looks at the byte behind its end before Python 3.11.4, and nodes died of that."""
-    presence = Presence(PAGESIZE)
+    presence = ExistenceFilter(PAGESIZE)
     last = (presence._buckets - 1) * BUCKET_BYTES
     assert last + BUCKET_BYTES == PAGESIZE < len(presence._table)

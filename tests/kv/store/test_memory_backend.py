@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import encode_bookkeeping
 from balsadb.kv.store.records import encode_record
 from kv.delta_model import bookkeeping
 
 
 def test_a_copy_changes_apart_from_its_original():
-    base = MemoryBase()
+    base = MemoryBackend()
     batch = base.batch()
     batch.put(b"a", encode_record((b"1", 1, 0)))
     batch.bookkeeping(encode_bookkeeping(bookkeeping(1)))
@@ -27,7 +27,7 @@ def test_a_copy_changes_apart_from_its_original():
 
 
 def test_a_batch_changes_nothing_before_it_is_written():
-    base = MemoryBase()
+    base = MemoryBackend()
     batch = base.batch()
     batch.put(b"a", encode_record((b"1", 1, 0)))
     assert base.get(b"a") is None

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping
 from balsadb.kv.store.pages import Leaf
 from balsadb.kv.store.records import encode_record
@@ -65,7 +65,7 @@ class Node:
     def restart(self) -> None:
         self.write()
         base = self.base
-        bookkeeping = decode_bookkeeping(base.data) if isinstance(base, MemoryBase) else base.bookkeeping
+        bookkeeping = decode_bookkeeping(base.data) if isinstance(base, MemoryBackend) else base.bookkeeping
         self.machine = StateMachine([1], base, bookkeeping, self.cache_bytes)
 
 
@@ -94,7 +94,7 @@ def some_change(rng: random.Random) -> list[bytes]:
 
 def run_beside_memory(base, seed: int, cache_bytes: int, entries: int) -> Node:
     """Apply the same entries to a node, and to a machine that makes no checkpoints."""
-    rng, node, model = random.Random(seed), Node(base, cache_bytes), Node(MemoryBase(), 2**30).machine
+    rng, node, model = random.Random(seed), Node(base, cache_bytes), Node(MemoryBackend(), 2**30).machine
     for kind in ("hash", "list", "set", "sorted set"):
         name, _, *words = filled(kind, ELEMENTS)
         for machine in (node.machine, model):
@@ -117,7 +117,7 @@ def run_beside_memory(base, seed: int, cache_bytes: int, entries: int) -> Node:
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "cache_bytes"), few([(0, 2**34), (2, 50_000), (1, 2**34), (3, 50_000)], 2))
 def test_pages_come_back_from_the_disk_as_they_are_in_memory(seed: int, cache_bytes: int) -> None:
-    node = run_beside_memory(MemoryBase(), seed, cache_bytes, 900)
+    node = run_beside_memory(MemoryBackend(), seed, cache_bytes, 900)
     patches = [name for name in node.base.records if is_patch(name)]
     assert len(patches) > 100
     assert all(name[:-1] in node.base.records for name in patches), "a patch goes with its page"
@@ -137,7 +137,7 @@ def test_rocksdb_has_the_same_and_a_backup_gets_whole_pages(tmp_path) -> None:
 
 
 def with_hash(cache_bytes: int = 2**26, elements: int = ELEMENTS) -> Node:
-    node = Node(MemoryBase(), cache_bytes)
+    node = Node(MemoryBackend(), cache_bytes)
     apply(node.machine, filled("hash", elements))
     node.write()
     return node
@@ -188,7 +188,7 @@ def test_a_damaged_patch_stops_the_node_with_a_sentence(damage: bytes) -> None:
 def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk(pattern, change) -> None:
     results = []
     for writes in (True, False):
-        node = Node(MemoryBase(), 2**26)
+        node = Node(MemoryBackend(), 2**26)
         strings = [[b"SET", key, b""] for key in (b"a", b"ab", b"b", b"\xff", b"\xff\xff")]
         for commands in [filled("hash", ELEMENTS), *strings], [change]:
             apply(node.machine, *commands)
@@ -222,5 +222,5 @@ def test_the_largest_elements_have_short_patches_and_come_through_a_backup(tmp_p
         store.close()
     assert verify_backup(str(tmp_path / "backup")) == summary
     longer = b"return redis.call('HSET', 'other', string.rep('z', %d), '')" % (VALUE_BYTES_MAX + 1)
-    [refusal] = apply(Node(MemoryBase(), 2**26).machine, [b"EVAL", longer, b"0"])
+    [refusal] = apply(Node(MemoryBackend(), 2**26).machine, [b"EVAL", longer, b"0"])
     assert b"exceeds maximum allowed size" in refusal.text

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from balsadb.kv.store import sorted_bytes
-from balsadb.kv.store.expiry_index import Deadlines, make_hint
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.expiry_index import ExpiryIndex, make_hint
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.sorted_bytes import SortedBytes
 
 
@@ -32,7 +32,7 @@ def test_it_agrees_with_a_set_while_it_grows_and_shrinks(monkeypatch):
 
 
 def test_hints_that_come_and_go_between_two_checkpoints_are_in_neither():
-    deadlines = Deadlines(MemoryBase())
+    deadlines = ExpiryIndex(MemoryBackend())
     deadlines.set(make_hint(1, b"key"))
     deadlines.freeze()
     for moment in range(2, 100):

@@ -39,7 +39,7 @@ COLLECTIONS = (
         "a page that a checkpoint holds changes under it",
         "C1",
         "kv/types/test_btree.py::test_frozen_pages_never_change",
-        ("kv.store.cached_store:DeltaStore.own", "cell.value = page.seal()", "pass"),
+        ("kv.store.cached_store:CachedStore.own", "cell.value = page.seal()", "pass"),
     ),
     scripted(
         "a patch counts although its page was written later",
@@ -122,7 +122,7 @@ COLLECTIONS = (
         "each node draws members by its own chance",
         "S4",
         100,
-        ("kv.state.keyspace:Keyspace.chance", "Chance(self.index,", "Chance(id(self) % 1000,"),
+        ("kv.state.keyspace:Keyspace.chance", "Rng(self.index,", "Rng(id(self) % 1000,"),
         focus=TYPES,
     ),
     mutant(

@@ -103,8 +103,8 @@ FEED_BUGS = (
         20,
         (
             "kv.commands.scripting:_run_inside",
-            "return Refusal(error.text)",
-            "space.observed.messages += inner.observed.messages; return Refusal(error.text)",
+            "return ErrorReply(error.text)",
+            "space.observed.messages += inner.observed.messages; return ErrorReply(error.text)",
         ),
         focus=FEEDS,
     ),
@@ -114,8 +114,8 @@ FEED_BUGS = (
         20,
         (
             "kv.commands.scripting:_run_inside",
-            "return Refusal(error.text)",
-            "space.commit(); return Refusal(error.text)",
+            "return ErrorReply(error.text)",
+            "space.commit(); return ErrorReply(error.text)",
         ),
         focus=FEEDS,
     ),

@@ -254,7 +254,7 @@ BEFORE_A_LOG_IN = (
         "strangers take all places",
         "server/clients/test_preauth_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
         (
-            "server.clients.net.preauth_limit:Strangers.add",
+            "server.clients.net.preauth_limit:PreAuthConnections.add",
             "len(self._connections) >= self._max or not has_room",
             "not has_room",
         ),
@@ -262,7 +262,7 @@ BEFORE_A_LOG_IN = (
     guard(
         "silent connections keep other clients out",
         "server/clients/test_preauth_connection.py::test_silent_connections_take_a_share_of_the_places_and_make_room",
-        ("server.clients.net.preauth_limit:Strangers.add", "idle.drop()", "return False"),
+        ("server.clients.net.preauth_limit:PreAuthConnections.add", "idle.drop()", "return False"),
     ),
     guard(
         "what follows a password piles up while that is checked",

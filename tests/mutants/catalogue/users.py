@@ -109,14 +109,14 @@ USERS = (
         "a new user may run every command",
         "S7",
         "kv/apply/test_acl.py::test_a_new_user_may_do_nothing",
-        ("kv.apply.permissions:Rights.refuse", "if name not in self._allowed:", "if False:"),
+        ("kv.apply.permissions:Permissions.refuse", "if name not in self._allowed:", "if False:"),
     ),
     scripted(
         "rights to keys are not looked at",
         "S7",
         "kv/apply/test_acl.py::test_rights_hold_for_commands_and_keys",
         (
-            "kv.apply.permissions:Rights.refuse",
+            "kv.apply.permissions:Permissions.refuse",
             "if command.specs and not self._all_keys and",
             "if False and",
         ),
@@ -125,13 +125,13 @@ USERS = (
         "a right to read is one to write",
         "S7",
         "kv/apply/test_acl.py::test_a_pattern_may_be_for_reading_or_for_writing",
-        ("kv.apply.permissions:Rights._may_use", "may & uses == uses and ", ""),
+        ("kv.apply.permissions:Permissions._may_use", "may & uses == uses and ", ""),
     ),
     scripted(
         "a part of the keys is enough for a backup",
         "S7",
         "server/auth/test_users.py::test_a_backup_is_for_users_who_may_read_everything",
-        ("kv.apply.permissions:Rights.refuse", "if name == BACKUP and not self._all_keys:", "if False:"),
+        ("kv.apply.permissions:Permissions.refuse", "if name == BACKUP and not self._all_keys:", "if False:"),
     ),
     scripted(
         "a user who is switched off goes on",
@@ -276,7 +276,7 @@ USERS = (
         "a user with a right to PUBLISH uses every channel",
         "S7",
         "server/auth/test_users.py::test_channels_are_for_users_who_have_a_right_to_them",
-        ("kv.apply.permissions:Rights.refuse", "if command.name in _CHANNELS and", "if False and"),
+        ("kv.apply.permissions:Permissions.refuse", "if command.name in _CHANNELS and", "if False and"),
     ),
     scripted(
         "a deleted user hears what is published",

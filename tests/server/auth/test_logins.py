@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth import logins, passwords
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import hash_password
@@ -78,7 +78,7 @@ async def until(condition):
 
 async def answer(gate, user=b"default", password=b"secret", address="1.2.3.4"):
     found = await gate.check(address, user, password)
-    return found.text if isinstance(found, Refusal) else None
+    return found.text if isinstance(found, ErrorReply) else None
 
 
 def test_only_the_right_pair_is_let_in(threads):
@@ -328,7 +328,7 @@ def test_a_user_is_looked_up_only_when_the_node_knows_what_the_cluster_knows(thr
         while not told:  # noqa: ASYNC110
             await asyncio.sleep(0)
         assert told == [None]
-        no_leader = Refusal(b"CLUSTERDOWN no leader")
+        no_leader = ErrorReply(b"CLUSTERDOWN no leader")
         gate.log_in("1.2.3.4", b"alice", b"changed", told.append)
         asked.pop()(no_leader)
         assert told[1:] == [no_leader]

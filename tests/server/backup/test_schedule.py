@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 import s3_server
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.backup.schedule import PATIENCE_LOOKS, BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Hung, Unavailable, run_process
 from balsadb.storage.backup.listing import find_saved
@@ -212,7 +212,7 @@ def test_what_members_say_is_read():
     assert read_report([b"id", 3]) is None  # an older version
     assert read_report([b"id", 3, b"backups", b""]) is None
     assert read_report(OSError()) is None
-    assert read_report(Refusal(b"NOPERM")) is None
+    assert read_report(ErrorReply(b"NOPERM")) is None
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ import pytest
 sys.path.append(str(Path(__file__).parents[2] / "storage"))
 from state_kit import RECORDS, bookkeeping, make_state
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.backup.taking import Backups, Unavailable
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.rocksdb import StateStore
@@ -125,7 +125,7 @@ def test_the_frames_are_a_whole_state_that_a_receiver_can_check(server, tmp_path
 def test_a_refused_read_index_is_the_reason_why_there_is_no_backup(server):
     async def run() -> None:
         first = await begin(server.backups.stream())
-        server.answer(Refusal(b"CLUSTERDOWN no leader was found"))
+        server.answer(ErrorReply(b"CLUSTERDOWN no leader was found"))
         with pytest.raises(Unavailable, match="CLUSTERDOWN no leader was found"):
             await asyncio.wait_for(first, 5)
         assert server.copies == []

@@ -12,7 +12,7 @@ from balsadb.replica.request import ConnectionOrder
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.dispatch import acl_gate
-from balsadb.server.clients.dispatch.acl_gate import Guard, Lock, sorter
+from balsadb.server.clients.dispatch.acl_gate import AclGate, AuthGate, sorter
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
@@ -50,9 +50,9 @@ class Client:
 
 
 def test_each_user_has_what_stands_before_him():
-    assert isinstance(Client(b"").sort.__self__, Lock)
+    assert isinstance(Client(b"").sort.__self__, AuthGate)
     assert isinstance(Client(b"default").sort.__self__, Dispatcher)
-    assert isinstance(Client(b"reader").sort.__self__, Guard)
+    assert isinstance(Client(b"reader").sort.__self__, AclGate)
 
 
 def test_what_is_refused_keeps_its_place_among_what_is_not():

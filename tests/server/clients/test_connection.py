@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from balsadb.kv.protocol.reply import NullArray, Refusal
+from balsadb.kv.protocol.reply import ErrorReply, NullArray
 from balsadb.replica.request import RequestKind
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.dispatch import command_group
@@ -271,9 +271,9 @@ def test_a_watch_among_other_commands_is_answered_in_its_place(server):
 def test_errors_count_under_the_command_that_they_answer(server):
     connection, transport = server.connect()
     connection.data_received(b"SET a 1\r\nGET a\r\nMULTI\r\nINCR b\r\nEXEC\r\nNONSENSE\r\n")
-    server.answer(Refusal(b"CLUSTERDOWN no leader"))
+    server.answer(ErrorReply(b"CLUSTERDOWN no leader"))
     connection.data_received(b"GET a\r\n")
-    server.answer(Refusal(b"TRYAGAIN later"))
+    server.answer(ErrorReply(b"TRYAGAIN later"))
     connection.data_received(b"GET a\r\n")
     server.answer(b"value")
     assert server.registry.counts.failed == {

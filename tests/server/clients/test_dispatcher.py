@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.replica.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
@@ -172,7 +172,7 @@ def test_an_exec_that_is_refused_ends_the_transaction(dispatcher, end):
 @pytest.mark.parametrize(("end", "why"), [("EXEC", WHY), ("ONCE i 1 1 EXEC", b"-")])
 def test_so_does_one_that_its_user_may_not_run(dispatcher, end, why):
     sort(dispatcher, "MULTI", "SET a 1")
-    group = dispatcher.refuse(argv(end), Refusal(b"NOPERM no"))
+    group = dispatcher.refuse(argv(end), ErrorReply(b"NOPERM no"))
     assert group.literals == [(0, why + b"NOPERM no\r\n")]
     assert dispatcher.transactions.current is None
 
@@ -185,7 +185,7 @@ def test_what_a_node_can_answer_for_itself_is_answered_inside_a_transaction(disp
     assert group.writes == [[b"EXEC", b"2"], argv("SET a 1"), argv("GET a")]
     assert (group.taken, group.answers) == (8, 1)
     assert group.then([OK, b"1"]) == [Status(b"PONG"), OK, b"x", OK, b"1", b"y"]
-    for nothing in (NullArray(), Refusal(b"TRYAGAIN later")):
+    for nothing in (NullArray(), ErrorReply(b"TRYAGAIN later")):
         assert group.then(nothing) is nothing
 
 
@@ -295,7 +295,7 @@ def test_a_key_that_changed_between_two_watches_lets_exec_do_nothing(dispatcher)
 
 def test_a_watch_without_an_answer_lets_exec_do_nothing(dispatcher):
     """A client that does not look at errors must not lose an update."""
-    refusal = Refusal(b"TRYAGAIN not now")
+    refusal = ErrorReply(b"TRYAGAIN not now")
     assert watch(dispatcher, refusal, "a") is refusal
     group = sort(dispatcher, "MULTI", "SET a 2", "EXEC")
     assert (group.writes, group.literals[-1][1]) == ([], b"*-1\r\n")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from balsadb.kv.protocol.errors import USES_NOT_COUNTED
-from balsadb.server.clients.services.hotkeys import KEYS_MAX, Uses
+from balsadb.server.clients.services.hotkeys import KEYS_MAX, KeyFrequency
 from server.auth.test_users import connected
 from server.lone_node import lone_node
 
@@ -27,7 +27,7 @@ def test_uses_are_counted_by_database_from_the_setting_on(tmp_path):
 
 
 def test_rare_keys_are_forgotten_and_hot_ones_are_not():
-    uses = Uses()
+    uses = KeyFrequency()
     for number in range(3 * KEYS_MAX):
         uses.count(0, [[b"MGET", b"hot", b"%d" % number]])
     assert uses.answer(0, b"hot", USES_NOT_COUNTED) == 3 * KEYS_MAX

@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.server.clients.net.input_buffer import PIECE_BYTES, WaitingInput
+from balsadb.server.clients.net.input_buffer import PIECE_BYTES, InputBuffer
 
 SIZES = st.integers(0, 3 * PIECE_BYTES)
 
 
 @given(st.lists(st.tuples(SIZES, SIZES), max_size=20))
 def test_what_is_taken_out_is_what_was_put_in(steps):
-    waiting, put, taken = WaitingInput(), b"", b""
+    waiting, put, taken = InputBuffer(), b"", b""
     for number, (more, size) in enumerate(steps):
         data = bytes([number]) * more
         waiting.add(data)
@@ -29,7 +29,7 @@ def test_what_is_taken_out_is_what_was_put_in(steps):
 
 
 def test_bytes_that_come_one_by_one_take_few_pieces():
-    waiting = WaitingInput()
+    waiting = InputBuffer()
     for _ in range(10 * PIECE_BYTES):
         waiting.add(b"x")
     assert len(waiting._pieces) <= 12

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import Push
 from balsadb.server.clients.commands.tracking import PREFIXES_BYTES_MAX, _check_prefixes
 from balsadb.server.clients.context.client_state import ClientState
@@ -42,5 +42,5 @@ def test_the_node_has_room_again_when_a_client_leaves():
 def test_the_prefixes_that_a_client_tracks_count_together():
     old = [b"a" * (PREFIXES_BYTES_MAX - 1)]
     _check_prefixes(old, [b"b"])
-    with pytest.raises(Refused):
+    with pytest.raises(CommandFailed):
         _check_prefixes(old, [b"bb"])

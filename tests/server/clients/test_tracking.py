@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.touched import Touched
-from balsadb.server.clients.context.client_state import ClientState, Interest, Mode
+from balsadb.server.clients.context.client_state import ClientState, Mode, TrackingState
 from balsadb.server.clients.services import tracking
 from balsadb.server.clients.services.tracking import Tracking
 
@@ -41,7 +41,7 @@ class FakeNode:
         state = ClientState(len(self.clients) + 1)
         state.resp3 = resp3
         self.clients[state.id], self.sent[state.id] = state, []
-        state.tracking = Interest(state)
+        state.tracking = TrackingState(state)
         for name, value in interest.items():
             setattr(state.tracking, name, value)
         self.tracking.begin(state.tracking, prefixes)

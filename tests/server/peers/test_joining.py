@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from balsadb.errors import ProtocolError, UsageError
-from balsadb.kv.protocol.reply import Mapping, Refusal
+from balsadb.kv.protocol.reply import ErrorReply, MapReply
 from balsadb.raft.types import Configuration
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
@@ -21,7 +21,7 @@ STATUS = {
     b"cluster_id": b"ab" * 16,
 }
 MEMBERS = [
-    Mapping([(b"id", node), (b"peer_address", b"h:800%d" % node), (b"client_address", b"h:700%d" % node)])
+    MapReply([(b"id", node), (b"peer_address", b"h:800%d" % node), (b"client_address", b"h:700%d" % node)])
     for node in (1, 2, 3)
 ]
 
@@ -30,7 +30,7 @@ class FakeServer:
     """Answers RAFT commands with what the test says."""
 
     def __init__(self, status=STATUS, members=MEMBERS, add=()) -> None:
-        self.answers = {b"STATUS": Mapping(list(status.items())), b"MEMBERS": members}
+        self.answers = {b"STATUS": MapReply(list(status.items())), b"MEMBERS": members}
         self.add = list(add)
         self.asked: list[list[bytes]] = []
         self.asked_often = asyncio.Event()
@@ -95,7 +95,7 @@ def test_an_id_that_was_removed_is_refused_at_once():
     "server",
     [
         FakeServer({**STATUS, b"cluster_id": b""}),
-        FakeServer(members=Refusal(b"ERR no such thing")),
+        FakeServer(members=ErrorReply(b"ERR no such thing")),
         FakeServer({**STATUS, b"voters": [4]}),
     ],
 )
@@ -134,8 +134,8 @@ class Joining:
 def test_it_asks_until_it_finds_itself_among_the_members(monkeypatch, capsys):
     monkeypatch.setattr(joining, "PAUSE_SECONDS", 0.01)
     replica = Joining()
-    refusal = Refusal(b"TRYAGAIN another change is being committed; nothing was done")
-    server = FakeServer(add=[refusal, refusal, Refusal(b"ERR something else")] + [b"OK"] * 1_000)
+    refusal = ErrorReply(b"TRYAGAIN another change is being committed; nothing was done")
+    server = FakeServer(add=[refusal, refusal, ErrorReply(b"ERR something else")] + [b"OK"] * 1_000)
     refusals = [ProtocolError("this node does not know the secret")] * 3
 
     async def introduce() -> None:

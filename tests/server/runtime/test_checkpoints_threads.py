@@ -7,9 +7,9 @@ import threading
 import time
 from types import SimpleNamespace
 
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.checkpoint import SLICE_KEYS
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.storage.state.checkpoint_batch import CheckpointBatch
 from balsadb.storage.state.rocksdb import StateStore
@@ -40,7 +40,7 @@ class Bench:
 
     def __init__(self, state: Watched) -> None:
         self.state = state
-        self.store = DeltaStore(state, 0, cache_bytes_max=0)
+        self.store = CachedStore(state, 0, cache_bytes_max=0)
         self.done: list[int] = []
         machine = SimpleNamespace(store=self.store)
         replica = SimpleNamespace(
@@ -61,7 +61,7 @@ class Bench:
         """Set all keys and hand the checkpoint to the writer."""
         for number in range(KEYS):
             self.store.put(b"key:%d" % number, (b"v", index, 0))
-        checkpoint = self.store.freeze(Bookkeeping(STATE_VERSION, index, 1, 0, (1,), b"", (), ()))
+        checkpoint = self.store.freeze(StateMetadata(STATE_VERSION, index, 1, 0, (1,), b"", (), ()))
         self.writer.add([checkpoint])
 
     async def until(self, condition) -> None:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.telemetry.counters import (
     PENDING_MAX,
     SECONDS,
@@ -51,8 +51,8 @@ def test_a_duration_past_all_bounds_shows_as_the_last_bound():
 def test_clients_can_make_up_neither_commands_nor_codes():
     counts = CommandCounts()
     counts.add(None, 3)
-    counts.refused(None, Refusal(b"ERR unknown command"))
-    counts.refused(lookup(b"get"), Refusal(b"MADEUP by somebody"))
+    counts.refused(None, ErrorReply(b"ERR unknown command"))
+    counts.refused(lookup(b"get"), ErrorReply(b"MADEUP by somebody"))
     assert counts.received[b"unknown"] == 3
     assert set(counts.received) == {*COMMANDS, b"unknown"}
     assert counts.failed == {(b"unknown", b"ERR"): 1, (b"GET", b"other"): 1}
@@ -60,7 +60,7 @@ def test_clients_can_make_up_neither_commands_nor_codes():
 
 def test_an_internal_command_counts_under_the_name_that_the_client_sent():
     counts = CommandCounts()
-    counts.refused(lookup(b"RAFT.VERSIONS"), Refusal(b"TRYAGAIN later"))
+    counts.refused(lookup(b"RAFT.VERSIONS"), ErrorReply(b"TRYAGAIN later"))
     assert counts.failed == {(b"WATCH", b"TRYAGAIN"): 1}
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
@@ -144,7 +144,7 @@ class Calls:
         if call.over:
             return
         call.reply = reply
-        if not isinstance(reply, Refusal):
+        if not isinstance(reply, ErrorReply):
             result = None if call.action is Action.PUT else reply
             assert result is None or isinstance(result, (bytes, int))
             self._note(call, result, self._cluster.scheduler.now_us / 1e6)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -31,7 +31,7 @@ class Asked:
 
     @property
     def refusal(self) -> bytes:
-        assert isinstance(self.reply, Refusal), self.reply
+        assert isinstance(self.reply, ErrorReply), self.reply
         return self.reply.text
 
 

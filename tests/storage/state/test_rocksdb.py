@@ -19,7 +19,7 @@ from balsadb.errors import DataError, StorageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.store import cached_store, expiry_index
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
 from balsadb.kv.store.records import encode_record
 from balsadb.storage.io.files import OsFiles
@@ -43,7 +43,7 @@ class Backend:
 
     def new(self):
         if self.kind == "memory":
-            return MemoryBase()
+            return MemoryBackend()
         store = StateStore(f"{self._directory}/{len(self._open)}")
         self._open.append(store)
         return store

@@ -16,7 +16,7 @@ import pytest
 
 from balsadb.errors import BalsaError, DataError, LocalFault
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.options import Recovered
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import Entry, HardState
@@ -129,7 +129,7 @@ def test_without_damage_everything_is_there(lives, tmp_path):
 class Opened:
     """What a start finds in a directory, all of it read."""
 
-    def __init__(self, path: Path, known_state: Bookkeeping | None) -> None:
+    def __init__(self, path: Path, known_state: StateMetadata | None) -> None:
         """`known_state` is given when the state is certainly as it was, which saves opening it."""
         files = QuickFiles()
         directory = DataDirectory.open(str(path), files, 1, CLUSTER)

@@ -16,7 +16,7 @@ from balsadb.cli.migration.server import SCANNED
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.rdb.loading import load
@@ -186,7 +186,7 @@ def _may_have_groups(payload: bytes) -> bool:
         return False
     try:
         content = load(unseal(payload))
-    except (BadPayloadError, Refused):
+    except (BadPayloadError, CommandFailed):
         return True
     return isinstance(content, Entries) and bool(content.groups)
 
@@ -197,7 +197,7 @@ def is_same(payload: bytes, own: bytes) -> bool:
         return True
     try:
         return bool(_comparable(load(unseal(payload))) == _comparable(load(unseal(own))))
-    except (BadPayloadError, Refused):
+    except (BadPayloadError, CommandFailed):
         return False
 
 

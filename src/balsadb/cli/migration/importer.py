@@ -24,7 +24,7 @@ from balsadb.cli.migration.target import Target, is_refusal
 from balsadb.cli.output import say
 from balsadb.client.ask import parse_info
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.rdb.payload import unseal
 
 if TYPE_CHECKING:
@@ -151,7 +151,7 @@ class Importer:
             for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
                 if unseal(payload):
                     self._target.clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
-        except Refused:
+        except CommandFailed:
             self.failures.add_other("the functions", "their payload is damaged, or of an unknown version")
         except CommandError as error:
             if not is_refusal(error):

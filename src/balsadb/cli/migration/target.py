@@ -12,7 +12,7 @@ from balsadb.cli.migration import slices
 from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.client.blocking import BlockingClerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
@@ -108,7 +108,7 @@ class Target:
             try:
                 content = load_whole(one.payload)
                 self.write_slices(database, one.key, slices.of_content(content), one.date_ms)
-            except (BadPayloadError, Refused) as error:
+            except (BadPayloadError, CommandFailed) as error:
                 failed[one.key] = f"its value can't be read: {error}"
             except CommandError as error:
                 if not is_refusal(error):

@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.reply import NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply, Status
 from balsadb.util.printable import printable
 
 PAIRED: Final = frozenset((b"HGETALL", b"ZPOPMAX", b"ZPOPMIN"))
@@ -53,7 +53,7 @@ def plain(reply: Reply) -> bytes:
     match reply:
         case bytes():
             return reply
-        case Status(text) | Refusal(text):
+        case Status(text) | ErrorReply(text):
             return text
         case list():
             return b"\n".join(map(plain, reply))
@@ -77,7 +77,7 @@ def _value(reply: Reply, indent: str) -> str:
             return quoted(reply)
         case Status(text):
             return printable(text.decode(errors="replace"))
-        case Refusal(text):
+        case ErrorReply(text):
             return f"(error) {printable(text.decode(errors='replace'))}"
         case None | NullArray():
             return "(nil)"

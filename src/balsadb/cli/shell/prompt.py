@@ -20,7 +20,7 @@ from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
 from balsadb.client.servers import find_target
 from balsadb.errors import BalsaError, NotApplied
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.inline import split_arguments
 from balsadb.util.address import format_addresses
 from balsadb.version import __version__
@@ -68,7 +68,7 @@ def _run_plainly(conversation: Conversation, argv: list[bytes]) -> bool:
     try:
         for reply in _answers(conversation, argv):
             _write(plain(reply))
-            if isinstance(reply, Refusal):
+            if isinstance(reply, ErrorReply):
                 return False
     except NotApplied:
         raise  # no server answers: the next command would wait as long

@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.permissions import Rights, goes_with, is_known, split_pattern
+from balsadb.kv.apply.permissions import Permissions, goes_with, is_known, split_pattern
 from balsadb.kv.commands.table import lookup, wrong_arity
 from balsadb.kv.protocol.errors import (
     BAD_USER_NAME,
@@ -40,7 +40,7 @@ from balsadb.kv.protocol.limits import (
     USERS_BYTES_MAX,
     USERS_MAX,
 )
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.user import AccountView, User
 from balsadb.util.messagepack import Decoder
 
@@ -63,14 +63,14 @@ class Account:
 
     def __init__(self, user: User) -> None:
         self.user = user
-        self.rights = Rights(user.name, user.rules, user.patterns, user.channels)
+        self.rights = Permissions(user.name, user.rules, user.patterns, user.channels)
 
     @property
     def reads_all_keys(self) -> bool:
         """Tell whether the user may read whatever key there is."""
         return self.rights.reads_all_keys
 
-    def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
+    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
         """Return why the user may not run a command, or None."""
         return self.rights.refuse(argv) if self.user.on else USER_GONE
 
@@ -123,10 +123,10 @@ class Users:
         """Say whether a user could run a command, in Redis' words."""
         account = self._accounts.get(name)
         if account is None and name != DEFAULT:
-            return Refusal(b"ERR User '%b' not found" % shown(name))
+            return ErrorReply(b"ERR User '%b' not found" % shown(name))
         command = lookup(argv[0])
         if command is None:
-            return Refusal(b"ERR Command '%b' not found" % shown(argv[0]))
+            return ErrorReply(b"ERR Command '%b' not found" % shown(argv[0]))
         if not command.check_arity(len(argv)):
             return wrong_arity(command.name)
         return OK if account is None else account.rights.explain(command, argv)
@@ -142,7 +142,7 @@ class Users:
 
     def change(
         self, name: bytes, modifiers: Sequence[bytes], salt: bytes, index: int, level: int = NEWEST
-    ) -> Refusal | None:
+    ) -> ErrorReply | None:
         """Make a user, or change one, by all modifiers or by none; return why not.
 
         `salt` is what the salts of the hashed passwords were made of; `level` is the feature level.
@@ -169,10 +169,10 @@ class Users:
         self._accounts, self.salt, self.data = accounts, salt, data
         return None
 
-    def remove(self, names: Sequence[bytes]) -> int | Refusal:
+    def remove(self, names: Sequence[bytes]) -> int | ErrorReply:
         """Delete users; return how many of them there were."""
         if DEFAULT in names:
-            return Refusal(b"ERR The 'default' user cannot be removed")
+            return ErrorReply(b"ERR The 'default' user cannot be removed")
         found = [name for name in dict.fromkeys(names) if self._accounts.pop(name, None) is not None]
         if found:
             self.data = _encode(self.salt, self._accounts)

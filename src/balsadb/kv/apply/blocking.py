@@ -7,8 +7,8 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS
-from balsadb.kv.state.session_record import ONCE_WORDS
+from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
 
 ANY_KIND: Final = -1
@@ -17,7 +17,7 @@ _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
 """What commands of a group find something in."""
 
 
-class Awaited:
+class BlockedOn:
     """Some keys, and what must be there."""
 
     __slots__ = ("database", "keys", "kind", "needed", "once", "prefix")
@@ -36,14 +36,14 @@ class Awaited:
         """True when a session keeps the answer, whatever it is."""
 
 
-def awaited_by(argv: Sequence[bytes], database: int) -> Awaited:
+def awaited_by(argv: Sequence[bytes], database: int) -> BlockedOn:
     """Return what a command waits for; it may be inside of a ONCE, or asked for in a user's name."""
-    if argv[0] == ASKED:
-        return awaited_by(argv[ASKED_WORDS:], int(argv[3]))
+    if argv[0] == RUN_AS:
+        return awaited_by(argv[RUN_AS_ARGUMENTS:], int(argv[3]))
     command = lookup(argv[0])
     assert command is not None
     if command.name != b"ONCE":
-        return Awaited(command, argv, database)
-    awaited = awaited_by(argv[ONCE_WORDS:], database)
+        return BlockedOn(command, argv, database)
+    awaited = awaited_by(argv[ONCE_ARGUMENTS:], database)
     awaited.once = True
     return awaited

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.notifications import run_telling, tell_misses
+from balsadb.kv.apply.notifications import run_notifying, tell_misses
 from balsadb.kv.commands import acl, memory, scripting
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys
@@ -19,8 +19,8 @@ from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ah
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE, ONCE_EXEC
-from balsadb.kv.protocol.batch_types import Asker, SelectedAsker
+from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
     NOT_A_READ,
@@ -38,7 +38,7 @@ from balsadb.kv.protocol.errors import (
     UNKNOWN_IN_SCRIPT,
     USES_NOT_COUNTED,
     WRONG_ARITY_IN_SCRIPT,
-    Refused,
+    CommandFailed,
     skipped,
     undone,
     unknown_command,
@@ -49,11 +49,11 @@ from balsadb.kv.protocol.features import ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, READS_BYTES_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Blocked, NullArray, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.state.faults import ALL_COMMANDS, Fault
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import ONCE_WORDS, CommandRecord, checksum_of
+from balsadb.kv.state.session_record import ONCE_ARGUMENTS, CommandRecord, checksum_of
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.databases import DATABASES
 
@@ -129,7 +129,7 @@ def run_batch(
     space: Keyspace,
     commands: list[list[bytes]],
     reads: Sequence[tuple[int, list[bytes]]],
-    askers: Sequence[Asker] = (),
+    askers: Sequence[Caller] = (),
 ) -> list[Reply]:
     """Run the commands of one entry, and between them the reads that ride along (rule P6).
 
@@ -161,7 +161,7 @@ def run_batch(
 
 
 def _run_for(
-    askers: Sequence[Asker],
+    askers: Sequence[Caller],
     space: Keyspace,
     commands: list[list[bytes]],
     position: int,
@@ -175,7 +175,7 @@ def _run_for(
         if position >= end:
             continue
         account = space.users.find(asker.user, asker.born)
-        if isinstance(asker, SelectedAsker) and asker.database:
+        if isinstance(asker, SelectedCaller) and asker.database:
             space.select(min(asker.database, DATABASES - 1))
         space.asker, space.sessions.asker = account, b"" if account is None else asker.user
         while position < end:
@@ -204,11 +204,11 @@ def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -
     if name == ONCE_EXEC and isinstance(reply, list):
         return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
     once = len(name) == len(ONCE) and name.upper() == ONCE
-    return _withhold(account, commands[0][ONCE_WORDS:], reply) if once else reply
+    return _withhold(account, commands[0][ONCE_ARGUMENTS:], reply) if once else reply
 
 
 def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
-    if isinstance(reply, Status | Refusal) or account.refuse(argv) is None:
+    if isinstance(reply, Status | ErrorReply) or account.refuse(argv) is None:
         return reply
     return REPLY_WITHHELD
 
@@ -223,8 +223,8 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             reply, position = _skip(space, commands, position)
         elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
             try:
-                reply = run_telling(runner[0], space, argv) if space.events else runner[0](space, argv)
-            except Refused as refused:
+                reply = run_notifying(runner[0], space, argv) if space.events else runner[0](space, argv)
+            except CommandFailed as refused:
                 reply = refused.refusal
             if reply is _OVER_BUDGET:
                 # What follows must not overtake a refused command, so it is refused too (rule S5).
@@ -254,7 +254,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
 def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command whose name is in mixed case, or refuse one that does not fit the table."""
     command = _fitting(argv)
-    if isinstance(command, Refusal):
+    if isinstance(command, ErrorReply):
         return command
     if command.handler is None or command.unlogged:
         return NOT_LOGGED
@@ -266,12 +266,12 @@ def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     try:
-        return run_telling(handler, space, argv) if space.events else handler(space, argv)
-    except Refused as refused:
+        return run_notifying(handler, space, argv) if space.events else handler(space, argv)
+    except CommandFailed as refused:
         return refused.refusal
 
 
-def _fitting(argv: list[bytes]) -> Command | Refusal:
+def _fitting(argv: list[bytes]) -> Command | ErrorReply:
     """Return the command of an argument vector, or the refusal when there is none or its arity is wrong."""
     command = lookup(argv[0]) if argv else None
     if command is None:
@@ -301,8 +301,8 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
         last += len(commands) if count is None else count
         if argv[0] == ONCE_EXEC and count is not None:
             note = CommandRecord(checksum_of(commands[position + 1 : last + 1]))
-    elif len(argv) > ONCE_WORDS and lookup(argv[0]) is _ONCE:
-        note = CommandRecord(checksum_of(argv[ONCE_WORDS:]))
+    elif len(argv) > ONCE_ARGUMENTS and lookup(argv[0]) is _ONCE:
+        note = CommandRecord(checksum_of(argv[ONCE_ARGUMENTS:]))
     reply: Reply = refusal
     if note is not None and _skips(space, position) == 1:
         attempt = Attempt(note)
@@ -326,8 +326,8 @@ def name_of(argv: list[bytes]) -> str:
     """Return what the log calls a command: its name in the table, and never a client's own words."""
     word = argv[0] if argv else b""
     command = lookup(word)
-    if word == ASKED or (command is _ONCE and len(argv) > ONCE_WORDS):
-        return name_of(argv[ASKED_WORDS if word == ASKED else ONCE_WORDS :])
+    if word == RUN_AS or (command is _ONCE and len(argv) > ONCE_ARGUMENTS):
+        return name_of(argv[RUN_AS_ARGUMENTS if word == RUN_AS else ONCE_ARGUMENTS :])
     if command is not None:
         return command.name.decode()
     return "EXEC" if word in _HEADERS else word.decode() if word in LOGGED else "unknown"
@@ -411,7 +411,7 @@ def _run_transaction_once(
     return attempt.end(space, _run_transaction(space, commands, position, count))
 
 
-def run_inside(space: Keyspace, argv: list[bytes], refusal: Refusal) -> Reply:
+def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
     """Run one command of a transaction or of a ONCE, or refuse what must not stand there."""
     runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
     if space.level < TYPES:
@@ -428,10 +428,10 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: Refusal) -> Reply:
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
         return _call(runner[0], space, argv)
     handler = _find_inside(runners, argv, refusal)
-    return handler if isinstance(handler, Refusal) else _call(handler, space, argv)
+    return handler if isinstance(handler, ErrorReply) else _call(handler, space, argv)
 
 
-def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> Refusal | None:
+def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
     """Return why a script may not run a command, or None."""
     command = lookup(argv[0])
     if command is None or command.level == UNSHARED:
@@ -454,23 +454,25 @@ def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
         if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
             continue  # nearly always
         command = lookup(argv[0]) if argv else None
-        if command is _ONCE and len(argv) > ONCE_WORDS:
-            argv = argv[ONCE_WORDS:]
+        if command is _ONCE and len(argv) > ONCE_ARGUMENTS:
+            argv = argv[ONCE_ARGUMENTS:]
             command = lookup(argv[0])
         if command is not None and command.group == _SCRIPTING and scripting.takes_long(space, command, argv):
             return True
     return False
 
 
-def refuse_once(argv: list[bytes]) -> Refusal | None:
+def refuse_once(argv: list[bytes]) -> ErrorReply | None:
     """Return why a ONCE can't run a command whatever the state is, or None."""
     found = _find_inside(INSIDE, argv, NOT_ONCE)
-    return found if isinstance(found, Refusal) else None
+    return found if isinstance(found, ErrorReply) else None
 
 
-def _find_inside(runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: Refusal) -> Handler | Refusal:
+def _find_inside(
+    runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: ErrorReply
+) -> Handler | ErrorReply:
     command = _fitting(argv)
-    if isinstance(command, Refusal):
+    if isinstance(command, ErrorReply):
         return command
     # What one node alone knows must not get into the log (rule S4), and nothing nests.
     runner = runners.get(command.name)
@@ -499,7 +501,7 @@ def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
         return _call(runner[0], space, argv)
     command = _fitting(argv)
-    if isinstance(command, Refusal):
+    if isinstance(command, ErrorReply):
         return command
     if command.kind is not Kind.READ or command.handler is None:
         return NOT_A_READ
@@ -509,7 +511,7 @@ def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
 def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     """ACL.AS name born database command [argument ...]: read with the rights of now (rule S7)."""
     account = space.users.find(argv[1], int(argv[2]))
-    command = argv[ASKED_WORDS:]
+    command = argv[RUN_AS_ARGUMENTS:]
     refusal = None if account is None else account.refuse(command)
     if refusal is not None:
         return refusal
@@ -554,7 +556,7 @@ for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
     if _name in READS:
         _handler, _least, _most = READS[_name]
         READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
-READS[ASKED] = _read_as, ASKED_WORDS + 1, _ANY_COUNT
+READS[RUN_AS] = _read_as, RUN_AS_ARGUMENTS + 1, _ANY_COUNT
 
 
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:

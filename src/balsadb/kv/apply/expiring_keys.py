@@ -7,7 +7,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.side_effects import UNOWNED
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_hint, split_hint
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
@@ -18,7 +18,7 @@ from balsadb.kv.types.hashes import Hash, has_deadlines
 class ExpiringKeys:
     """The keys as a part of the state that has deadlines."""
 
-    def __init__(self, store: DeltaStore, space: Keyspace) -> None:
+    def __init__(self, store: CachedStore, space: Keyspace) -> None:
         self._store = store
         self._space = space
 

@@ -14,7 +14,7 @@ from typing import Final
 from balsadb.errors import InvariantError, LocalFault
 from balsadb.kv.apply import active_expiry
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.apply.blocking import ANY_KIND, Awaited
+from balsadb.kv.apply.blocking import ANY_KIND, BlockedOn
 from balsadb.kv.apply.execution import (
     READS,
     name_of,
@@ -29,28 +29,28 @@ from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.apply.prefetch import Needs, cold_names
 from balsadb.kv.commands.key_scans import place
 from balsadb.kv.protocol.batch import decode_batch
-from balsadb.kv.protocol.batch_types import AskedBatch, Asker, Batch, SelectedBatch
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state import checksum
-from balsadb.kv.state.change_feed import Change, History
+from balsadb.kv.state.change_feed import Change, ChangeFeed
 from balsadb.kv.state.digests import Digests, hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import Observed
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.state.side_effects import SideEffects
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.census import Share, count_types
-from balsadb.kv.store.checkpoint import Base, Checkpoint
+from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.databases import DATABASES
-from balsadb.kv.store.existence_filter import Presence
+from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.expiry_index import split_hint
 from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_prefix, unquoted
-from balsadb.kv.store.memory_backend import MemoryBase
-from balsadb.kv.store.metadata import Bookkeeping, version_of
+from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
 from balsadb.kv.store.records import Record
 
@@ -94,7 +94,7 @@ class Outcome:
 _MALFORMED: Final = Outcome(0, 0, 0, False, [])
 
 
-def load_sessions(base: Base, bookkeeping: Bookkeeping) -> Sessions:
+def load_sessions(base: Backend, bookkeeping: StateMetadata) -> Sessions:
     """Read the sessions that a base and its bookkeeping hold; may run in a worker thread."""
     by_user = bookkeeping.level >= TYPES
     return Sessions.load(base.sessions(), bookkeeping.log_time_ms, bookkeeping.term_time_ms, by_user)
@@ -116,15 +116,15 @@ class StateMachine:
     def __init__(
         self,
         members: Iterable[int],
-        base: Base | None = None,
-        bookkeeping: Bookkeeping | None = None,
+        base: Backend | None = None,
+        bookkeeping: StateMetadata | None = None,
         cache_bytes_max: int = CACHE_BYTES_MAX,
-        presence: Presence | None = None,
+        presence: ExistenceFilter | None = None,
     ) -> None:
         """Begin with what `base` and `bookkeeping` hold, or empty.
 
         `members` are the initial members of the cluster (rule P5); what the bookkeeping says of them wins.
-        `cache_bytes_max` and `presence`: see `DeltaStore`.
+        `cache_bytes_max` and `presence`: see `CachedStore`.
         """
         self.applied_index = 0
         """Log index of the last entry applied; 0 before the first."""
@@ -146,7 +146,7 @@ class StateMachine:
         self._records_seen = 0
         self.alarms = 0
         """Malformed payloads met. Not part of the state: it counts what this process saw."""
-        self.store = DeltaStore(MemoryBase() if base is None else base, 0, cache_bytes_max, presence)
+        self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
         """The keys."""
         self.sessions = Sessions()
         self._digests = Digests()
@@ -157,7 +157,7 @@ class StateMachine:
         )
         """The parts of the state that have deadlines, in the order in which they remove what is due."""
         self._space.inside = run_inside
-        self._space.history = History()
+        self._space.history = ChangeFeed()
         self.users = Users()
         """By whom clients are let in. A rollback does not take them back."""
         self._space.users = self._users = self.users
@@ -169,7 +169,7 @@ class StateMachine:
         if bookkeeping is not None and base is not None:
             self.restore(base, bookkeeping)
 
-    def restore(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None = None) -> None:
+    def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
         """Replace all state by what a base and its bookkeeping hold.
 
         `sessions` are those of the base (`load_sessions`), if the caller has read them before.
@@ -181,7 +181,7 @@ class StateMachine:
         """Go back to the newest written checkpoint, after `EntryFailed`. No other may be waiting."""
         self._replayed_index = max(self._replayed_index, self.applied_index)
         self._space.users = self._users = Users()
-        self._space.history = History()
+        self._space.history = ChangeFeed()
         self._load(self.store.base, self._written, None)
         self._end_replay()
 
@@ -195,7 +195,7 @@ class StateMachine:
         self._space.history, self._replayed_index = self._history, 0
         self._space.recover()
 
-    def _load(self, base: Base, bookkeeping: Bookkeeping, sessions: Sessions | None) -> None:
+    def _load(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None) -> None:
         self._written = bookkeeping
         self.store.restore(base, bookkeeping.keys)
         self.appliers, self.checksum = bookkeeping.appliers, bookkeeping.checksum
@@ -234,9 +234,9 @@ class StateMachine:
         self.store.written(checkpoint)
         self._written = checkpoint.bookkeeping
 
-    def _bookkeeping(self) -> Bookkeeping:
+    def _bookkeeping(self) -> StateMetadata:
         level, databases = self.level, self._space.databases
-        return Bookkeeping(
+        return StateMetadata(
             version=version_of(self._users.data, ROBUST if self.appliers else level),
             index=self.applied_index,
             term=self.applied_term,
@@ -297,7 +297,7 @@ class StateMachine:
 
     @property
     def keys_about(self) -> int:
-        """The same without a look at the disk (`DeltaStore.keys_about`)."""
+        """The same without a look at the disk (`CachedStore.keys_about`)."""
         return self.store.keys_about - sum(self._space.databases.pages)
 
     @property
@@ -376,7 +376,7 @@ class StateMachine:
         if not self._admit(batch):
             return Outcome(batch.node, batch.boot, batch.sequence, False, [])
         self.sessions.newest.enter(payload)
-        askers: Sequence[Asker] = batch.askers if isinstance(batch, (AskedBatch, SelectedBatch)) else ()
+        askers: Sequence[Caller] = batch.askers if isinstance(batch, (CallerBatch, SelectedBatch)) else ()
         replies = run_batch(self._space, batch.commands, reads, askers)
         return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
 
@@ -491,11 +491,11 @@ class StateMachine:
         return [name for hint in due for name in split_hint(hint)[1] if not store.has_header(name)]
 
     @property
-    def observed(self) -> Observed:
+    def observed(self) -> SideEffects:
         """What this node's clients want to know of the entries."""
         return self._space.observed
 
-    def names_of(self, awaited: Awaited) -> list[bytes]:
+    def names_of(self, awaited: BlockedOn) -> list[bytes]:
         """Return the names of the records for which a command waits."""
         self._space.select(awaited.database)
         names = [self._space.name(key) for key in awaited.keys]
@@ -617,7 +617,7 @@ class StateMachine:
             if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
                 return runner[0](self._space, argv)
             return run_read(self._space, argv)
-        except Refused as refused:
+        except CommandFailed as refused:
             return refused.refusal
         except Exception as error:
             return read_failed(self._space, argv, error)

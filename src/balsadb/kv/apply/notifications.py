@@ -3,7 +3,7 @@
 Which classes of events are wanted is part of the replicated state, so clients of all nodes hear the same.
 Each node makes the messages while it applies an entry, for its own subscribers.
 
-Handlers know nothing of this. While events are wanted, every command runs within `run_telling`: the table
+Handlers know nothing of this. While events are wanted, every command runs within `run_notifying`: the table
 below says how its event is called and when it has done something; keys that came or went are noticed here.
 """
 
@@ -17,12 +17,12 @@ from balsadb.kv.commands.spec import Handler
 from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.event_classes import GENERIC, HASH, LIST, MISS, NEW, SET, SORTED_SET, STREAM, STRING
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import Blocked, NullArray, Refusal, Reply
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store import pages
 from balsadb.kv.store.records import Record, deadline_of
 from balsadb.kv.types.btree import ABSENT, Tree
-from balsadb.kv.types.sorted_sets import Ranking
+from balsadb.kv.types.sorted_sets import SortedSet
 from balsadb.kv.types.streams import CONSUMERS, Stream
 
 Event: TypeAlias = tuple[int, bytes, bytes]
@@ -86,7 +86,7 @@ def _set(run: Run) -> list[Event]:
     if len(run.argv) == 3:
         return [(STRING, b"set", run.key)]
     options = parse_options(run.argv[3:], setting=True)
-    assert not isinstance(options, Refusal)
+    assert not isinstance(options, ErrorReply)
     key = run.argv[1]
     former = run.before[key]
     if (options.absent and former is not None) or (options.present and former is None):
@@ -108,7 +108,7 @@ def _set_with_time(run: Run) -> list[Event]:
 
 def _getex(run: Run) -> list[Event]:
     options, former = parse_options(run.argv[2:], setting=False), run.before[run.key]
-    if former is None or isinstance(options, Refusal):
+    if former is None or isinstance(options, ErrorReply):
         return []
     if options.time is not None:
         return [(GENERIC, b"expire", run.key)]
@@ -260,7 +260,7 @@ def _scores(space: Keyspace, argv: list[bytes]) -> list[float | None]:
     record = space.get(argv[1])
     if record is None or not isinstance(record[0], pages.Collection) or record[0].kind != pages.SORTED_SET:
         return []
-    ranking = Ranking(space, record[0])
+    ranking = SortedSet(space, record[0])
     return [ranking.score(word) for word in argv[2:]]
 
 
@@ -319,7 +319,7 @@ def _xgroup(run: Run) -> list[Event]:
 
 _POPPED_SCORES: Final = {b"MIN": b"zpopmin", b"MAX": b"zpopmax"}
 
-_TELLS: Final[dict[bytes, _Tell]] = {
+_NOTIFIERS: Final[dict[bytes, _Tell]] = {
     b"SET": _set,
     b"SETEX": _set_with_time,
     b"PSETEX": _set_with_time,
@@ -401,7 +401,7 @@ _TELLS: Final[dict[bytes, _Tell]] = {
     **dict.fromkeys((b"XREADGROUP", b"XCLAIM", b"XAUTOCLAIM"), _new_consumer),
 }
 """What tells of the commands that change something."""
-TOLD: Final = frozenset(_TELLS)
+TOLD: Final = frozenset(_NOTIFIERS)
 """Their names."""
 _BY_GROUP: Final = {
     b"generic": LIST,  # of SORT
@@ -412,7 +412,7 @@ _BY_GROUP: Final = {
     b"geo": SORTED_SET,
     b"stream": STREAM,
 }
-_KINDS: Final = {name: GENERIC | NEW | _BY_GROUP.get(COMMANDS[name].group, STRING) for name in _TELLS}
+_KINDS: Final = {name: GENERIC | NEW | _BY_GROUP.get(COMMANDS[name].group, STRING) for name in _NOTIFIERS}
 """Of which classes the events of each command are. A class that no client wants costs nothing."""
 _LOOKS: Final[dict[bytes, _Look]] = {
     b"SET": _compared,
@@ -426,12 +426,12 @@ _COMPLETE: Final = frozenset({b"RENAME", b"RENAMENX", b"MOVE", b"COPY", b"RESTOR
 """Commands that tell by themselves which keys came and went."""
 
 
-def run_telling(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
+def run_notifying(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command of the log and publish what it does to keys."""
     command = lookup(argv[0])
     if command is None or not space.events & _KINDS.get(command.name, 0):
         return handler(space, argv)
-    tell = _TELLS[command.name]
+    tell = _NOTIFIERS[command.name]
     run = Run(space, argv)
     for key in _keys(argv):
         run.before[key] = space.header(key)
@@ -439,7 +439,7 @@ def run_telling(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     if look is not None:
         run.seen = look(space, argv)
     run.reply = handler(space, argv)
-    if not isinstance(run.reply, Refusal | Blocked):
+    if not isinstance(run.reply, ErrorReply | Blocked):
         events = tell(run)
         if command.name not in _COMPLETE:
             _publish(run, events)

@@ -16,7 +16,7 @@ from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION,
 from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 
 CATEGORIES: Final = tuple(
     b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
@@ -133,7 +133,7 @@ def goes_with(name: bytes) -> bytes | None:
     return None if meant is None else meant.lower()
 
 
-class Rights:
+class Permissions:
     """Of one user."""
 
     __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user")
@@ -157,7 +157,7 @@ class Rights:
         self._patterns = [(uses, Glob(pattern)) for uses, pattern in self._split]
         self._channels = {pattern: Glob(pattern) for pattern in channels}
 
-    def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
+    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
         """Return why the user may not run a command, or None."""
         command = lookup(argv[0]) if argv else None
         name = _MEANT.get(argv[0] if command is None else command.name) if argv else None

@@ -18,11 +18,11 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.page_prefetch import missing_pages
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
@@ -134,8 +134,8 @@ def cold_names(
 def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tuple[list[bytes], Need]:
     store = space.store
     chosen = database
-    if argv and argv[0] == ASKED:
-        chosen, argv = int(argv[3]), argv[ASKED_WORDS:]
+    if argv and argv[0] == RUN_AS:
+        chosen, argv = int(argv[3]), argv[RUN_AS_ARGUMENTS:]
     space.select(chosen)
     names = [space.name(key) for key in _keys(argv, space.is_plain)]
     missing = [name for name in names if not store.is_resident(name)]
@@ -172,7 +172,7 @@ class _Missing(Exception):
 class _Resident(OverlayStore):
     """Changes that are thrown away, in front of the records in memory alone."""
 
-    def __init__(self, store: DeltaStore) -> None:
+    def __init__(self, store: CachedStore) -> None:
         super().__init__(store)
         self._store = store
 
@@ -199,7 +199,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         inner.scripts = space.scripts.for_trial()
     try:
         command.handler(inner, list(argv))
-    except Refused:
+    except CommandFailed:
         return None
     except _Missing as missing:
         return missing.name

@@ -11,7 +11,7 @@ from typing import Final
 from balsadb.kv.commands.local import local, sub
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.glob import write_pattern
-from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.user import User
 
@@ -31,7 +31,7 @@ def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
 def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
     """ACL.DELUSER name [name ...]."""
     removed = space.users.remove(argv[1:])
-    if not isinstance(removed, Refusal):
+    if not isinstance(removed, ErrorReply):
         for name in argv[1:]:
             space.sessions.end_former(name, space.index)
     return removed
@@ -66,9 +66,9 @@ def _channels(user: User) -> list[bytes]:
 def _describe(
     flags: list[Reply], passwords: list[Reply], commands: bytes, keys: bytes, channels: bytes
 ) -> Reply:
-    return Mapping(
+    return MapReply(
         [
-            (b"flags", Distinct(flags)),
+            (b"flags", SetReply(flags)),
             (b"passwords", passwords),
             (b"commands", commands),
             (b"keys", keys),

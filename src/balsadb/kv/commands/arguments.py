@@ -1,32 +1,32 @@
-"""What commands read out of their words. Whatever does not fit raises `Refused`."""
+"""What commands read out of their words. Whatever does not fit raises `CommandFailed`."""
 
 from __future__ import annotations
 
 from math import ceil
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, Refused, wrong_arity
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, CommandFailed, wrong_arity
 from balsadb.kv.protocol.limits import LOOKUPS_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.scores import parse_score
 
 _TIMEOUT_MAX: Final = 2**53
-_BAD_TIMEOUT: Final = Refusal(b"ERR timeout is not a float or out of range")
-_BAD_TIMEOUT_MS: Final = Refusal(b"ERR timeout is not an integer or out of range")
-_TIMEOUT_TOO_LONG: Final = Refusal(b"ERR timeout is out of range")
-_NEGATIVE_TIMEOUT: Final = Refusal(b"ERR timeout is negative")
-_NOT_NEGATABLE: Final = Refusal(
+_BAD_TIMEOUT: Final = ErrorReply(b"ERR timeout is not a float or out of range")
+_BAD_TIMEOUT_MS: Final = ErrorReply(b"ERR timeout is not an integer or out of range")
+_TIMEOUT_TOO_LONG: Final = ErrorReply(b"ERR timeout is out of range")
+_NEGATIVE_TIMEOUT: Final = ErrorReply(b"ERR timeout is negative")
+_NOT_NEGATABLE: Final = ErrorReply(
     b"ERR value is out of range, value must between %d and %d" % (-INTEGER_MAX, INTEGER_MAX)
 )
-NOT_POSITIVE: Final = Refusal(b"ERR value is out of range, must be positive")
+NOT_POSITIVE: Final = ErrorReply(b"ERR value is out of range, must be positive")
 
 
-def take_integer(word: bytes, otherwise: Refusal = NOT_AN_INTEGER) -> int:
+def take_integer(word: bytes, otherwise: ErrorReply = NOT_AN_INTEGER) -> int:
     """Return a 64-bit integer."""
     value = integer(word)
     if value is None:
-        raise Refused(otherwise)
+        raise CommandFailed(otherwise)
     return value
 
 
@@ -34,43 +34,43 @@ def take_negatable(word: bytes) -> int:
     """Return a 64-bit integer whose negative is one, too."""
     value = take_integer(word)
     if value == INTEGER_MIN:
-        raise Refused(_NOT_NEGATABLE)
+        raise CommandFailed(_NOT_NEGATABLE)
     return value
 
 
-def take_count(word: bytes, otherwise: Refusal = NOT_POSITIVE) -> int:
+def take_count(word: bytes, otherwise: ErrorReply = NOT_POSITIVE) -> int:
     """Return an integer that is not negative."""
     value = take_integer(word, otherwise)
     if value < 0:
-        raise Refused(otherwise)
+        raise CommandFailed(otherwise)
     return value
 
 
-def take_score(word: bytes, otherwise: Refusal = NOT_A_FLOAT) -> float:
+def take_score(word: bytes, otherwise: ErrorReply = NOT_A_FLOAT) -> float:
     """Return a floating-point number."""
     value = parse_score(word)
     if value is None:
-        raise Refused(otherwise)
+        raise CommandFailed(otherwise)
     return value
 
 
 def check_pairs(argv: list[bytes], before: int) -> None:
     """Refuse words behind the first ones that are no pairs."""
     if (len(argv) - before) % 2:
-        raise Refused(wrong_arity(argv[0]))
+        raise CommandFailed(wrong_arity(argv[0]))
 
 
 def check_lookups(count: int, command: bytes) -> None:
     """Refuse to look elements up in other keys more often than one command may."""
     if count > LOOKUPS_MAX:
         text = b"ERR %b would have to look up more than %d elements; use fewer keys" % (command, LOOKUPS_MAX)
-        raise Refused(Refusal(text))
+        raise CommandFailed(ErrorReply(text))
 
 
 def check_reply(size: int) -> None:
     """Refuse to gather more bytes than a reply may hold."""
     if size > REPLY_BYTES_MAX:
-        raise Refused(REPLY_TOO_LONG)
+        raise CommandFailed(REPLY_TOO_LONG)
 
 
 def slice_bounds(start: int, stop: int, count: int) -> tuple[int, int]:
@@ -84,11 +84,11 @@ def take_timeout(word: bytes) -> int:
     """Return how many milliseconds a command may wait, from a time in seconds; 0 for ever."""
     seconds = parse_score(word)
     if seconds is None:
-        raise Refused(_BAD_TIMEOUT)
+        raise CommandFailed(_BAD_TIMEOUT)
     if seconds * 1_000 > _TIMEOUT_MAX:
-        raise Refused(_TIMEOUT_TOO_LONG)
+        raise CommandFailed(_TIMEOUT_TOO_LONG)
     if seconds < 0:
-        raise Refused(_NEGATIVE_TIMEOUT)
+        raise CommandFailed(_NEGATIVE_TIMEOUT)
     return ceil(seconds * 1_000)
 
 
@@ -96,7 +96,7 @@ def take_timeout_ms(word: bytes) -> int:
     """Return how many milliseconds a command may wait, from a time in milliseconds; 0 for ever."""
     timeout_ms = take_integer(word, _BAD_TIMEOUT_MS)
     if timeout_ms < 0:
-        raise Refused(_NEGATIVE_TIMEOUT)
+        raise CommandFailed(_NEGATIVE_TIMEOUT)
     if timeout_ms > _TIMEOUT_MAX:
-        raise Refused(_TIMEOUT_TOO_LONG)
+        raise CommandFailed(_TIMEOUT_TOO_LONG)
     return timeout_ms

@@ -7,22 +7,22 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _bitmap = Family("bitmap")
 
-_BAD_OFFSET: Final = Refusal(b"ERR bit offset is not an integer or out of range")
-_BAD_BIT: Final = Refusal(b"ERR bit is not an integer or out of range")
-_ONE_OR_ZERO: Final = Refusal(b"ERR The bit argument must be 1 or 0.")
-_NOT_ONE: Final = Refusal(b"ERR BITOP NOT must be called with a single source key.")
-_BAD_TYPE: Final = Refusal(
+_BAD_OFFSET: Final = ErrorReply(b"ERR bit offset is not an integer or out of range")
+_BAD_BIT: Final = ErrorReply(b"ERR bit is not an integer or out of range")
+_ONE_OR_ZERO: Final = ErrorReply(b"ERR The bit argument must be 1 or 0.")
+_NOT_ONE: Final = ErrorReply(b"ERR BITOP NOT must be called with a single source key.")
+_BAD_TYPE: Final = ErrorReply(
     b"ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
 )
-_BAD_OVERFLOW: Final = Refusal(b"ERR Invalid OVERFLOW type specified")
-_READS_ONLY: Final = Refusal(b"ERR BITFIELD_RO only supports the GET subcommand")
+_BAD_OVERFLOW: Final = ErrorReply(b"ERR Invalid OVERFLOW type specified")
+_READS_ONLY: Final = ErrorReply(b"ERR BITFIELD_RO only supports the GET subcommand")
 
 
 def take_offset(word: bytes, width: int = 0) -> int:
@@ -32,7 +32,7 @@ def take_offset(word: bytes, width: int = 0) -> int:
         word, times = word[1:], width
     offset = take_integer(word, _BAD_OFFSET) * times
     if not 0 <= offset < 8 * VALUE_BYTES_MAX:
-        raise Refused(_BAD_OFFSET)
+        raise CommandFailed(_BAD_OFFSET)
     return offset
 
 
@@ -65,7 +65,7 @@ def getbit(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _unit(word: bytes) -> int:
     if word.upper() not in (b"BIT", b"BYTE"):
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     return 1 if word.upper() == b"BIT" else 8
 
 
@@ -164,7 +164,7 @@ def _take_type(word: bytes) -> tuple[bool, int]:
     """Return whether a field is signed, and how many bits it has."""
     width = int(word[1:]) if word[1:].isdigit() and len(word) < 4 else 0
     if word[:1] not in (b"i", b"u") or not 1 <= width <= (64 if word[:1] == b"i" else 63):
-        raise Refused(_BAD_TYPE)
+        raise CommandFailed(_BAD_TYPE)
     return word[:1] == b"i", width
 
 
@@ -192,17 +192,17 @@ def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
         if name == b"OVERFLOW" and at + 1 < len(argv):
             overflow = argv[at + 1].upper()
             if overflow not in (b"WRAP", b"SAT", b"FAIL"):
-                raise Refused(_BAD_OVERFLOW)
+                raise CommandFailed(_BAD_OVERFLOW)
             at += 2
             continue
         words = 3 if name == b"GET" else 4
         if name not in (b"GET", b"SET", b"INCRBY") or at + words > len(argv):
-            raise Refused(SYNTAX_ERROR)
+            raise CommandFailed(SYNTAX_ERROR)
         signed, width = _take_type(argv[at + 1])
         offset = take_offset(argv[at + 2], width)
         operand = take_integer(argv[at + 3]) if words == 4 else 0
         if reads_only and name != b"GET":
-            raise Refused(_READS_ONLY)
+            raise CommandFailed(_READS_ONLY)
         steps.append((name, signed, width, offset, operand, overflow))
         at += words
     return steps

@@ -7,15 +7,15 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_count, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import NO_TYPE, STRING_TYPE, TYPES
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.keyspace import Keyspace
 
 _changes = Family("generic", level=UNSHARED)
 
-NOT_KEPT: Final = Refusal(b"TRYAGAIN changes are kept from now on")
+NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
 """The first client of a cluster that follows changes hears this once. The node sees to it."""
 
 
@@ -37,10 +37,12 @@ def changes(space: Keyspace, argv: list[bytes]) -> Reply:
     prefix, newest, history = argv[-2], int(space.index), space.history
     revision = newest if argv[-1] == b"$" else take_count(argv[-1])
     if revision > newest:
-        raise Refused(Refusal(b"ERR there is no revision %d yet, the newest one is %d" % (revision, newest)))
+        raise CommandFailed(
+            ErrorReply(b"ERR there is no revision %d yet, the newest one is %d" % (revision, newest))
+        )
     if not history.reaches(revision):
         text = b"COMPACTED changes are kept from revision %d on: read the keys, then go on from there"
-        raise Refused(Refusal(text % history.oldest))
+        raise CommandFailed(ErrorReply(text % history.oldest))
     reached, found = history.behind(revision, newest, space.generation, prefix)
     shown: list[Reply] = [_show(index, change) for index, change in found if _may_see(space, change)]
     reply: Reply = [reached, shown]

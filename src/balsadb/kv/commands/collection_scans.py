@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
-from balsadb.kv.protocol.errors import INVALID_CURSOR, PATTERN_TOO_LONG, SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import INVALID_CURSOR, PATTERN_TOO_LONG, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
@@ -25,10 +25,10 @@ _CURSOR_DIGITS_MAX: Final = 20
 def take_cursor(text: bytes) -> int:
     """Return the number of a cursor."""
     if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
-        raise Refused(INVALID_CURSOR)
+        raise CommandFailed(INVALID_CURSOR)
     cursor = int(text or b"0")  # as Redis, to which an empty one is a beginning
     if cursor > CURSOR_MAX:
-        raise Refused(INVALID_CURSOR)
+        raise CommandFailed(INVALID_CURSOR)
     return cursor
 
 
@@ -49,16 +49,16 @@ class ScanOptions:
                 at += 1
                 continue
             if at + 1 == len(words) or option not in (b"COUNT", b"MATCH"):
-                raise Refused(SYNTAX_ERROR)
+                raise CommandFailed(SYNTAX_ERROR)
             if option == b"MATCH":
                 pattern = words[at + 1]
             else:
                 self.count = take_integer(words[at + 1])
                 if self.count < 1:
-                    raise Refused(SYNTAX_ERROR)
+                    raise CommandFailed(SYNTAX_ERROR)
             at += 2
         if len(pattern) > PATTERN_BYTES_MAX:
-            raise Refused(PATTERN_TOO_LONG)
+            raise CommandFailed(PATTERN_TOO_LONG)
         self.glob = Glob(pattern)
 
 

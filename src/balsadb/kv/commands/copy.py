@@ -12,13 +12,13 @@ from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection
 
 _generic = Family("generic")
 
-_SAME: Final = Refusal(b"ERR source and destination objects are the same")
+_SAME: Final = ErrorReply(b"ERR source and destination objects are the same")
 
 
 @_generic.command(

@@ -10,7 +10,7 @@ from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _SIMPLE_BITS: Final = 512
@@ -18,7 +18,7 @@ _LARGE_FLOAT_BYTES: Final = 512 * 1024
 """What adding a number with thousands of digits counts for in an entry's budget: it takes milliseconds."""
 _SUM_ITEMS: Final = 32
 """What any exact sum counts for in a script, in items."""
-_INFINITE_SUM: Final = Refusal(b"ERR increment would produce NaN or Infinity")
+_INFINITE_SUM: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
 def incr(space: Keyspace, argv: list[bytes]) -> Reply:

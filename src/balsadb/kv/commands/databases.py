@@ -7,9 +7,9 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import PLAIN
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
 
@@ -17,17 +17,17 @@ _generic = Family("generic")
 _server = Family("server")
 _flushing = Family("server", level=PLAIN)
 
-OUT_OF_RANGE: Final = Refusal(b"ERR DB index is out of range")
-_SAME: Final = Refusal(b"ERR source and destination objects are the same")
-_NO_FIRST: Final = Refusal(b"ERR invalid first DB index")
-_NO_SECOND: Final = Refusal(b"ERR invalid second DB index")
+OUT_OF_RANGE: Final = ErrorReply(b"ERR DB index is out of range")
+_SAME: Final = ErrorReply(b"ERR source and destination objects are the same")
+_NO_FIRST: Final = ErrorReply(b"ERR invalid first DB index")
+_NO_SECOND: Final = ErrorReply(b"ERR invalid second DB index")
 
 
 def database_number(word: bytes) -> int:
-    """Return which database a client means. Raises Refused when there is none."""
+    """Return which database a client means. Raises CommandFailed when there is none."""
     number = take_integer(word)
     if not 0 <= number < DATABASES:
-        raise Refused(OUT_OF_RANGE)
+        raise CommandFailed(OUT_OF_RANGE)
     return number
 
 
@@ -45,7 +45,7 @@ def swapdb(space: Keyspace, argv: list[bytes]) -> Reply:
     one, other = database_number(argv[1]), database_number(argv[2])
     space.databases.swap(one, other)
     space.effects.append(("swap", one, other))
-    space.observed.uprooted = True
+    space.observed.database_replaced = True
     space.select(space.database)
     return OK
 
@@ -89,7 +89,7 @@ def flushdb(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _check_flush(argv: list[bytes]) -> None:
     if len(argv) > 2 or (len(argv) == 2 and argv[1][:8].upper() not in (b"ASYNC", b"SYNC")):
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
 
 
 COMMANDS: Final = [*_generic.commands, *_server.commands, *_flushing.commands]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.commands.spec import Command, Subcommand
 from balsadb.kv.protocol.key_specs import KeySpec
-from balsadb.kv.protocol.reply import Distinct, Mapping, Reply, Status
+from balsadb.kv.protocol.reply import MapReply, Reply, SetReply, Status
 
 
 def describe(command: Command) -> Reply:
@@ -15,18 +15,18 @@ def describe(command: Command) -> Reply:
     return [
         command.name.lower(),
         command.arity,
-        Distinct([Status(flag) for flag in command.flags]),
+        SetReply([Status(flag) for flag in command.flags]),
         *((0, 0, 0) if command.subcommands else (command.first_key, command.last_key, command.step)),
-        Distinct([Status(b"@" + category) for category in command.categories]),
-        Distinct([*command.tips]),
-        Distinct([] if command.subcommands else [_key_specification(spec) for spec in command.specs]),
+        SetReply([Status(b"@" + category) for category in command.categories]),
+        SetReply([*command.tips]),
+        SetReply([] if command.subcommands else [_key_specification(spec) for spec in command.specs]),
         _subcommands(command),
     ]
 
 
 def _subcommands(command: Command) -> Reply:
     described = [describe_subcommand(command, subcommand) for subcommand in command.subcommands]
-    return described or Distinct([])  # as Redis has it
+    return described or SetReply([])  # as Redis has it
 
 
 def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
@@ -35,18 +35,18 @@ def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
     return [
         b"%b|%b" % (container.name.lower(), subcommand.name.lower()),
         subcommand.arity,
-        Distinct([Status(flag) for flag in subcommand.flags]),
+        SetReply([Status(flag) for flag in subcommand.flags]),
         *((container.first_key, container.last_key, container.step) if keyed else (0, 0, 0)),
-        Distinct([Status(b"@" + category) for category in subcommand.categories]),
-        Distinct([]),
-        Distinct([_key_specification(spec) for spec in container.specs if keyed]),
-        Distinct([]),
+        SetReply([Status(b"@" + category) for category in subcommand.categories]),
+        SetReply([]),
+        SetReply([_key_specification(spec) for spec in container.specs if keyed]),
+        SetReply([]),
     ]
 
 
 def _key_specification(spec: KeySpec) -> Reply:
     parts: list[tuple[Reply, Reply]] = [(b"notes", spec.notes)] if spec.notes else []
-    parts.append((b"flags", Distinct([Status(word) for word in spec.access])))
+    parts.append((b"flags", SetReply([Status(word) for word in spec.access])))
     kind: bytes = b"index"
     begin: list[tuple[Reply, Reply]] = [(b"index", spec.first)]
     if spec.keyword:
@@ -61,6 +61,6 @@ def _key_specification(spec: KeySpec) -> Reply:
         found, ranged = b"keynum", [(b"keynumidx", 0), (b"firstkey", 1), (b"keystep", 1)]
     if not spec.first:
         kind, begin, found, ranged = b"unknown", [], b"unknown", []
-    parts.append((b"begin_search", Mapping([(b"type", kind), (b"spec", Mapping(list(begin)))])))
-    parts.append((b"find_keys", Mapping([(b"type", found), (b"spec", Mapping(list(ranged)))])))
-    return Mapping(parts)
+    parts.append((b"begin_search", MapReply([(b"type", kind), (b"spec", MapReply(list(begin)))])))
+    parts.append((b"find_keys", MapReply([(b"type", found), (b"spec", MapReply(list(ranged)))])))
+    return MapReply(parts)

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items, invalid_expire_time
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_payload
@@ -18,7 +18,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Value
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
-from balsadb.kv.types.sorted_sets import TREES, Ranking
+from balsadb.kv.types.sorted_sets import TREES, SortedSet
 from balsadb.kv.types.streams import (
     CONSUMERS,
     DELIVERED,
@@ -35,11 +35,11 @@ from balsadb.kv.types.streams import (
 
 _generic = Family("generic")
 
-_BUSY: Final = Refusal(b"BUSYKEY Target key name already exists.")
-_BAD_TTL: Final = Refusal(b"ERR Invalid TTL value, must be >= 0")
-_BAD_IDLE_TIME: Final = Refusal(b"ERR Invalid IDLETIME value, must be >= 0")
-_BAD_FREQUENCY: Final = Refusal(b"ERR Invalid FREQ value, must be >= 0 and <= 255")
-_BAD_FORMAT: Final = Refusal(b"ERR Bad data format")
+_BUSY: Final = ErrorReply(b"BUSYKEY Target key name already exists.")
+_BAD_TTL: Final = ErrorReply(b"ERR Invalid TTL value, must be >= 0")
+_BAD_IDLE_TIME: Final = ErrorReply(b"ERR Invalid IDLETIME value, must be >= 0")
+_BAD_FREQUENCY: Final = ErrorReply(b"ERR Invalid FREQ value, must be >= 0 and <= 255")
+_BAD_FORMAT: Final = ErrorReply(b"ERR Bad data format")
 _FREQUENCY_MAX: Final = 255
 
 
@@ -132,14 +132,14 @@ def _options(argv: list[bytes]) -> set[bytes]:
         word = argv[at].upper()
         if word == b"IDLETIME" and at + 1 < len(argv) and b"FREQ" not in found:
             if take_integer(argv[at + 1]) < 0:
-                raise Refused(_BAD_IDLE_TIME)
+                raise CommandFailed(_BAD_IDLE_TIME)
             at += 1
         elif word == b"FREQ" and at + 1 < len(argv) and b"IDLETIME" not in found:
             if not 0 <= take_integer(argv[at + 1]) <= _FREQUENCY_MAX:
-                raise Refused(_BAD_FREQUENCY)
+                raise CommandFailed(_BAD_FREQUENCY)
             at += 1
         elif word not in (b"REPLACE", b"ABSTTL"):
-            raise Refused(SYNTAX_ERROR)
+            raise CommandFailed(SYNTAX_ERROR)
         found.add(word)
         at += 1
     return found
@@ -154,7 +154,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
         value = content if isinstance(content, bytes) else b""
         refusal = space.replace(key, value, deadline, space.header(key))
         if refusal is not None:
-            raise Refused(refusal)
+            raise CommandFailed(refusal)
         return
     space.spend(2 * len(key) + _size(content))
     space.drop(key)
@@ -166,7 +166,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
             else:
                 tree.insert(len(tree), element)
     elif isinstance(content, Scores):
-        ranking = Ranking(space, space.own(key, SORTED_SET, TREES))
+        ranking = SortedSet(space, space.own(key, SORTED_SET, TREES))
         for member, score in content.scores.items():
             ranking.put(member, score)
     elif isinstance(content, Fields):

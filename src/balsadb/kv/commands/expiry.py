@@ -7,24 +7,24 @@ from typing import Final
 
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.commands.spec import Command, Handler, Kind
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, Refused, invalid_expire_time
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.numbers import fits, integer
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import deadline_of
 
 _NO_KEY: Final = -2
 _NO_DEADLINE: Final = -1
 _SHOWN_MAX: Final = 128
-_CLASH: Final = Refusal(b"ERR NX and XX, GT or LT options at the same time are not compatible")
-_CLASH_GT_LT: Final = Refusal(b"ERR GT and LT options at the same time are not compatible")
+_CLASH: Final = ErrorReply(b"ERR NX and XX, GT or LT options at the same time are not compatible")
+_CLASH_GT_LT: Final = ErrorReply(b"ERR GT and LT options at the same time are not compatible")
 _ALWAYS: Final[set[bytes]] = set()
 _PRINTABLE: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
 def _set_with_time(unit_ms: int, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     deadline = positive_deadline(space, argv[2], unit_ms, True, command)
-    if isinstance(deadline, Refusal):
+    if isinstance(deadline, ErrorReply):
         return deadline
     return space.replace(argv[1], argv[3], deadline, space.header(argv[1])) or OK
 
@@ -32,14 +32,14 @@ def _set_with_time(unit_ms: int, command: bytes, space: Keyspace, argv: list[byt
 def getex(space: Keyspace, argv: list[bytes]) -> Reply:
     """GETEX key [EX seconds | PX ms | EXAT seconds | PXAT ms | PERSIST]."""
     options = parse_options(argv[2:], setting=False)
-    if isinstance(options, Refusal):
+    if isinstance(options, ErrorReply):
         return options
     key = argv[1]
     record = space.string(key)
     if record is None:
         return None
     deadline = options.deadline(space, b"getex")
-    if isinstance(deadline, Refusal):
+    if isinstance(deadline, ErrorReply):
         return deadline
     if deadline or (options.persist and deadline_of(record)):
         refusal = space.replace(key, record[0], deadline, record)
@@ -86,12 +86,12 @@ def _conditions(words: list[bytes]) -> set[bytes]:
         option = word[:3].upper()
         if option not in (b"NX", b"XX", b"GT", b"LT"):
             shown = word[:_SHOWN_MAX].partition(b"\0")[0].rstrip(b"\r\n").translate(_PRINTABLE)
-            raise Refused(Refusal(b"ERR Unsupported option " + shown))
+            raise CommandFailed(ErrorReply(b"ERR Unsupported option " + shown))
         chosen.add(option)
     if b"NX" in chosen and len(chosen) > 1:
-        raise Refused(_CLASH)
+        raise CommandFailed(_CLASH)
     if {b"GT", b"LT"} <= chosen:
-        raise Refused(_CLASH_GT_LT)
+        raise CommandFailed(_CLASH_GT_LT)
     return chosen
 
 

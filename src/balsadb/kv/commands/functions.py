@@ -14,7 +14,7 @@ from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.kv.rdb.payload import seal, unseal, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.state.keyspace import Keyspace
@@ -24,25 +24,25 @@ from balsadb.lua import Kept, Library, LuaSyntaxError
 _functions = Family("scripting", "scripting")
 
 _ENGINE: Final = b"LUA"
-_NO_LIBRARY: Final = Refusal(b"ERR Library not found")
-_BAD_FLUSH: Final = Refusal(b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
-_BAD_POLICY: Final = Refusal(
+_NO_LIBRARY: Final = ErrorReply(b"ERR Library not found")
+_BAD_FLUSH: Final = ErrorReply(b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+_BAD_POLICY: Final = ErrorReply(
     b"ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
 )
-_NO_FUNCTION: Final = Refusal(b"ERR given type is not a function")
-_UNREADABLE: Final = Refusal(b"ERR failed loading the given functions payload")
+_NO_FUNCTION: Final = ErrorReply(b"ERR given type is not a function")
+_UNREADABLE: Final = ErrorReply(b"ERR failed loading the given functions payload")
 _FUNCTION2: Final = b"\xf5"
 """Before a library in an RDB file,"""
 _RDB_VERSION: Final = 10
 """from this version on."""
-_NO_PATTERN: Final = Refusal(b"ERR library name argument was not given")
+_NO_PATTERN: Final = ErrorReply(b"ERR library name argument was not given")
 
 
 def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     """Read `FUNCTION LOAD [REPLACE] code`."""
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
-            return Refusal(b"ERR Unknown option given: " + shown(word))
+            return ErrorReply(b"ERR Unknown option given: " + shown(word))
     name, space.libraries = space.libraries.load(argv[-1], len(argv) > 3, space.level < ROBUST)
     return name
 
@@ -62,7 +62,7 @@ def _list(space: Keyspace, argv: list[bytes]) -> Reply:
                 return PATTERN_TOO_LONG
             pattern = Glob(found.lower())
         else:
-            return Refusal(b"ERR Unknown argument " + shown(word))
+            return ErrorReply(b"ERR Unknown argument " + shown(word))
     return [
         _describe(kept, with_code)
         for kept in space.libraries.kept
@@ -72,7 +72,9 @@ def _list(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _describe(kept: Kept, with_code: bool) -> Reply:
     functions: list[Reply] = [
-        Mapping([(b"name", name), (b"description", description), (b"flags", Distinct([*map(Status, flags)]))])
+        MapReply(
+            [(b"name", name), (b"description", description), (b"flags", SetReply([*map(Status, flags)]))]
+        )
         for name, description, flags in kept.functions
     ]
     pairs: list[tuple[Reply, Reply]] = [
@@ -80,14 +82,14 @@ def _describe(kept: Kept, with_code: bool) -> Reply:
         (b"engine", _ENGINE),
         (b"functions", functions),
     ]
-    return Mapping([*pairs, (b"library_code", kept.source)] if with_code else pairs)
+    return MapReply([*pairs, (b"library_code", kept.source)] if with_code else pairs)
 
 
 def _stats(space: Keyspace) -> Reply:
     kept = space.libraries.kept
     functions = sum(len(one.functions) for one in kept)
-    counts = Mapping([(b"libraries_count", len(kept)), (b"functions_count", functions)])
-    return Mapping([(b"running_script", None), (b"engines", Mapping([(_ENGINE, counts)]))])
+    counts = MapReply([(b"libraries_count", len(kept)), (b"functions_count", functions)])
+    return MapReply([(b"running_script", None), (b"engines", MapReply([(_ENGINE, counts)]))])
 
 
 def _flush(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -100,9 +102,9 @@ def _flush(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-def _syntax_error(argv: list[bytes]) -> Refusal:
+def _syntax_error(argv: list[bytes]) -> ErrorReply:
     text = b"ERR unknown subcommand or wrong number of arguments for '%b'. Try FUNCTION HELP."
-    return Refusal(text % shown(argv[1]))
+    return ErrorReply(text % shown(argv[1]))
 
 
 def _dump(space: Keyspace) -> Reply:
@@ -155,7 +157,7 @@ def _read(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:
     try:
         return _answer(space, name, argv)
     except LuaSyntaxError as error:
-        return Refusal(error.text)
+        return ErrorReply(error.text)
 
 
 def _answer(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:

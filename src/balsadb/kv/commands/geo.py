@@ -8,8 +8,8 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.sorted_sets import find, store, zadd
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items, shown
-from balsadb.kv.protocol.reply import NullArray, Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, shown
+from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.geohash import (
     LATITUDE_MAX,
@@ -21,20 +21,20 @@ from balsadb.kv.types.geohash import (
     score_of,
     whole_score,
 )
-from balsadb.kv.types.sorted_sets import Ranking
+from balsadb.kv.types.sorted_sets import SortedSet
 from balsadb.kv.types.sphere import distance
 
 _geo = Family("geo")
 
-_BAD_UNIT: Final = Refusal(b"ERR unsupported unit provided. please use M, KM, FT, MI")
-_BAD_RADIUS: Final = Refusal(b"ERR need numeric radius")
-_NEGATIVE_RADIUS: Final = Refusal(b"ERR radius cannot be negative")
-_BAD_WIDTH: Final = Refusal(b"ERR need numeric width")
-_BAD_HEIGHT: Final = Refusal(b"ERR need numeric height")
-_NEGATIVE_BOX: Final = Refusal(b"ERR height or width cannot be negative")
-_NO_MEMBER: Final = Refusal(b"ERR could not decode requested zset member")
-_BAD_COUNT: Final = Refusal(b"ERR COUNT must be > 0")
-_ANY_ALONE: Final = Refusal(b"ERR the ANY argument requires COUNT argument")
+_BAD_UNIT: Final = ErrorReply(b"ERR unsupported unit provided. please use M, KM, FT, MI")
+_BAD_RADIUS: Final = ErrorReply(b"ERR need numeric radius")
+_NEGATIVE_RADIUS: Final = ErrorReply(b"ERR radius cannot be negative")
+_BAD_WIDTH: Final = ErrorReply(b"ERR need numeric width")
+_BAD_HEIGHT: Final = ErrorReply(b"ERR need numeric height")
+_NEGATIVE_BOX: Final = ErrorReply(b"ERR height or width cannot be negative")
+_NO_MEMBER: Final = ErrorReply(b"ERR could not decode requested zset member")
+_BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
+_ANY_ALONE: Final = ErrorReply(b"ERR the ANY argument requires COUNT argument")
 _DISTANCE_ITEMS: Final = 8
 """A distance takes as long as a look at this many items."""
 _METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
@@ -43,7 +43,7 @@ _METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 def _take_place(longitude: bytes, latitude: bytes) -> Place:
     place = take_score(longitude), take_score(latitude)
     if abs(place[0]) > LONGITUDE_MAX or abs(place[1]) > LATITUDE_MAX:
-        raise Refused(Refusal(b"ERR invalid longitude,latitude pair %b" % (b"%f,%f" % place)))
+        raise CommandFailed(ErrorReply(b"ERR invalid longitude,latitude pair %b" % (b"%f,%f" % place)))
     return place
 
 
@@ -51,7 +51,7 @@ def _take_unit(word: bytes) -> float:
     """Return how many meters a unit has."""
     meters = _METERS.get(word[:3].upper())
     if meters is None:
-        raise Refused(_BAD_UNIT)
+        raise CommandFailed(_BAD_UNIT)
     return meters
 
 
@@ -124,7 +124,7 @@ _Found = tuple[float, bytes, float]
 class _Search:
     """What GEOSEARCH and its older forms ask for."""
 
-    def __init__(self, ranking: Ranking | None, name: bytes) -> None:
+    def __init__(self, ranking: SortedSet | None, name: bytes) -> None:
         self.ranking = ranking
         """None where there is no key: then only the words are checked."""
         self.name = name
@@ -147,21 +147,21 @@ class _Search:
         """Search around a member."""
         score = None if self.ranking is None else self.ranking.score(member)
         if score is None and self.ranking is not None:
-            raise Refused(_NO_MEMBER)
+            raise CommandFailed(_NO_MEMBER)
         self.middle = place_of(score or 0.0)
 
     def within(self, radius: bytes, unit: bytes) -> None:
         """Search in a circle."""
         self.sides = [take_score(radius, _BAD_RADIUS)]
         if self.sides[0] < 0:
-            raise Refused(_NEGATIVE_RADIUS)
+            raise CommandFailed(_NEGATIVE_RADIUS)
         self.unit = _take_unit(unit)
 
     def within_box(self, width: bytes, height: bytes, unit: bytes) -> None:
         """Search in a box."""
         self.sides = [take_score(width, _BAD_WIDTH), take_score(height, _BAD_HEIGHT)]
         if min(self.sides) < 0:
-            raise Refused(_NEGATIVE_BOX)
+            raise CommandFailed(_NEGATIVE_BOX)
         self.unit = _take_unit(unit)
 
     def read_options(self, words: list[bytes], where: bool, may_store: bool) -> None:
@@ -179,7 +179,7 @@ class _Search:
                 case b"COUNT" if left:
                     self.count = take_integer(words[at + 1])
                     if self.count <= 0:
-                        raise Refused(_BAD_COUNT)
+                        raise CommandFailed(_BAD_COUNT)
                     at += 1
                 case b"STORE" | b"STOREDIST" if left and may_store and not where and self.target is None:
                     self.target, self.by_distance = words[at + 1], word == b"STOREDIST"
@@ -201,26 +201,26 @@ class _Search:
                     self.within_box(words[at + 1], words[at + 2], words[at + 3])
                     at += 3
                 case _:
-                    raise Refused(SYNTAX_ERROR)
+                    raise CommandFailed(SYNTAX_ERROR)
             at += 1
         self._check(where)
 
     def _check(self, where: bool) -> None:
         if self.target is not None and self.told:
             who = b"GEOSEARCHSTORE" if where else b"STORE option in GEORADIUS"
-            raise Refused(
-                Refusal(b"ERR %b is not compatible with WITHDIST, WITHHASH and WITHCOORD options" % who)
+            raise CommandFailed(
+                ErrorReply(b"ERR %b is not compatible with WITHDIST, WITHHASH and WITHCOORD options" % who)
             )
         for given, names in (
             (self.middle, b"FROMMEMBER or FROMLONLAT"),
             (self.sides, b"BYRADIUS and BYBOX"),
         ):
             if where and not given:
-                raise Refused(
-                    Refusal(b"ERR exactly one of %b can be specified for %b" % (names, shown(self.name)))
+                raise CommandFailed(
+                    ErrorReply(b"ERR exactly one of %b can be specified for %b" % (names, shown(self.name)))
                 )
         if self.any and not self.count:
-            raise Refused(_ANY_ALONE)
+            raise CommandFailed(_ANY_ALONE)
 
     def find(self, space: Keyspace) -> list[_Found]:
         """Return the members that are there, in their order."""

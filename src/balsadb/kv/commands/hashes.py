@@ -12,24 +12,24 @@ from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, Refused, check_items, invalid_expire_time
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, check_items, invalid_expire_time
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import OK, Mapping, Pairs, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.hashes import Hash
 
 _hash = Family("hash")
-_NOT_AN_INTEGER: Final = Refusal(b"ERR hash value is not an integer")
-_NOT_A_FLOAT: Final = Refusal(b"ERR hash value is not a float")
+_NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")
+_NOT_A_FLOAT: Final = ErrorReply(b"ERR hash value is not a float")
 _DEADLINE_MAX: Final = 2**46 - 1
 """Redis keeps the deadlines of fields in 46 bits."""
-_NEGATIVE: Final = Refusal(b"ERR invalid expire time, must be >= 0")
-_NO_FIELDS: Final = Refusal(b"ERR Mandatory argument FIELDS is missing or not at the right position")
-_BAD_NUMBER: Final = Refusal(b"ERR Number of fields must be a positive integer")
-_OTHER_NUMBER: Final = Refusal(b"ERR The `numfields` parameter must match the number of arguments")
-_INFINITE: Final = Refusal(b"ERR increment would produce NaN or Infinity")
+_NEGATIVE: Final = ErrorReply(b"ERR invalid expire time, must be >= 0")
+_NO_FIELDS: Final = ErrorReply(b"ERR Mandatory argument FIELDS is missing or not at the right position")
+_BAD_NUMBER: Final = ErrorReply(b"ERR Number of fields must be a positive integer")
+_OTHER_NUMBER: Final = ErrorReply(b"ERR The `numfields` parameter must match the number of arguments")
+_INFINITE: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
 def find(space: Keyspace, key: bytes) -> Hash | None:
@@ -137,7 +137,7 @@ def _all(found: Hash | None, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
 @_hash.command("HGETALL", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hgetall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields with their values."""
-    return Mapping(list(_all(find(space, argv[1]), argv)))
+    return MapReply(list(_all(find(space, argv[1]), argv)))
 
 
 @_hash.command("HKEYS", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
@@ -181,7 +181,7 @@ def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     if amount is None:
         return NOT_A_FLOAT
     if isinstance(amount, Infinite):
-        return Refusal(b"ERR value is NaN or Infinity")
+        return ErrorReply(b"ERR value is NaN or Infinity")
     former = find(space, argv[1])
     value = None if former is None else former.get(argv[2])
     number = parse_float(b"0" if value is None else value)
@@ -257,12 +257,12 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
 def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
     """Return the fields behind `FIELDS numfields`, which stand from a position on."""
     if len(argv) <= at + 1 or argv[at].upper() != b"FIELDS":
-        raise Refused(_NO_FIELDS)
+        raise CommandFailed(_NO_FIELDS)
     count = take_integer(argv[at + 1], _BAD_NUMBER)
     if count < 1:
-        raise Refused(_BAD_NUMBER)
+        raise CommandFailed(_BAD_NUMBER)
     if len(argv) - at - 2 != count:
-        raise Refused(_OTHER_NUMBER)
+        raise CommandFailed(_OTHER_NUMBER)
     return argv[at + 2 :]
 
 

@@ -5,22 +5,22 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import StringRecord
 from balsadb.kv.types.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
 
 _hyperloglog = Family("hyperloglog")
-_NO_SKETCH: Final = Refusal(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
-_CORRUPTED: Final = Refusal(b"INVALIDOBJ Corrupted HLL object detected")
+_NO_SKETCH: Final = ErrorReply(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
+_CORRUPTED: Final = ErrorReply(b"INVALIDOBJ Corrupted HLL object detected")
 
 
 def _find(space: Keyspace, key: bytes) -> StringRecord | None:
     record = space.string(key)
     if record is not None and not is_sketch(record[0]):
-        raise Refused(_NO_SKETCH)
+        raise CommandFailed(_NO_SKETCH)
     space.looked += REGISTERS // 64
     return record
 
@@ -28,7 +28,7 @@ def _find(space: Keyspace, key: bytes) -> StringRecord | None:
 def _registers(record: StringRecord | None) -> bytearray:
     registers = registers_of(None if record is None else record[0])
     if registers is None:
-        raise Refused(_CORRUPTED)
+        raise CommandFailed(_CORRUPTED)
     return registers
 
 

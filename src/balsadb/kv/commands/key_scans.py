@@ -11,11 +11,11 @@ from typing import Final
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.commands.local import local
 from balsadb.kv.commands.spec import Command, Kind
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS
+from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
 from balsadb.kv.protocol.errors import INVALID_CURSOR, NOT_AN_INTEGER, PATTERN_TOO_LONG, SYNTAX_ERROR
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
 
@@ -34,7 +34,7 @@ SCAN_BYTES_MAX: Final = 64 * 1024
 KEYS_MAX: Final = 8_192
 """Keys that a KEYS may look at. Where a pattern begins with plain text, only keys that begin so are."""
 
-_TOO_MANY: Final = Refusal(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
+_TOO_MANY: Final = ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
 _KEYS_LOOKS: Final = 512
 """What a KEYS counts for in a script besides its keys: a slice also has the names that stand behind them."""
 _CURSOR_DIGITS_MAX: Final = 20
@@ -146,8 +146,8 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
 def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     """Return from where on how many keys a command looks at; None for commands that do no such thing."""
     database = 0
-    if argv and argv[0] == ASKED:
-        database, argv = int(argv[ASKED_WORDS - 1]), argv[ASKED_WORDS:]
+    if argv and argv[0] == RUN_AS:
+        database, argv = int(argv[RUN_AS_ARGUMENTS - 1]), argv[RUN_AS_ARGUMENTS:]
     if len(argv) < 2 or len(argv[0]) > len(b"SCAN"):
         return None
     match argv[0].upper():

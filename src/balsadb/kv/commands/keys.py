@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.protocol.errors import NO_SUCH_KEY
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
 
@@ -60,7 +60,7 @@ def renamenx(space: Keyspace, argv: list[bytes]) -> Reply:
     return 1 if refusal is None else refusal
 
 
-def _move(space: Keyspace, key: bytes, to: bytes) -> Refusal | None:
+def _move(space: Keyspace, key: bytes, to: bytes) -> ErrorReply | None:
     record = space.get(key)
     if record is None:
         return NO_SUCH_KEY

@@ -12,7 +12,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 
@@ -20,9 +20,9 @@ _string = Family("string")
 
 LENGTH_MAX: Final = 16_384
 """Bytes of each string, so that others wait for some ten milliseconds at most."""
-_NO_STRINGS: Final = Refusal(b"ERR The specified keys must contain string values")
-_BOTH: Final = Refusal(b"ERR If you want both the length and indexes, please just use IDX.")
-_TOO_LONG: Final = Refusal(b"ERR LCS compares strings of up to %d bytes" % LENGTH_MAX)
+_NO_STRINGS: Final = ErrorReply(b"ERR The specified keys must contain string values")
+_BOTH: Final = ErrorReply(b"ERR If you want both the length and indexes, please just use IDX.")
+_TOO_LONG: Final = ErrorReply(b"ERR LCS compares strings of up to %d bytes" % LENGTH_MAX)
 
 _Match = tuple[int, int, int]
 """Where a common piece begins in both strings, and how long it is."""
@@ -71,7 +71,7 @@ def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
         if count >= least:
             ends: list[Reply] = [[start, start + count - 1], [place, place + count - 1]]
             shown.append([*ends, count] if b"WITHMATCHLEN" in options else ends)
-    return Mapping([(b"matches", shown), (b"len", len(other) - rows[-1].bit_count())])
+    return MapReply([(b"matches", shown), (b"len", len(other) - rows[-1].bit_count())])
 
 
 def _rows(one: bytes, other: bytes) -> list[int]:

@@ -7,24 +7,24 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, Refused, check_items
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
-from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.btree import Tree, looks_at
 
 _list = Family("list")
 
-_OUT_OF_RANGE: Final = Refusal(b"ERR index out of range")
-_BAD_COUNT: Final = Refusal(b"ERR count should be greater than 0")
-_BAD_NUMKEYS: Final = Refusal(b"ERR numkeys should be greater than 0")
-_ZERO_RANK: Final = Refusal(
+_OUT_OF_RANGE: Final = ErrorReply(b"ERR index out of range")
+_BAD_COUNT: Final = ErrorReply(b"ERR count should be greater than 0")
+_BAD_NUMKEYS: Final = ErrorReply(b"ERR numkeys should be greater than 0")
+_ZERO_RANK: Final = ErrorReply(
     b"ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... "
     b"or use negative to start from the end of the list"
 )
-_NEGATIVE_COUNT: Final = Refusal(b"ERR COUNT can't be negative")
-_NEGATIVE_MAXLEN: Final = Refusal(b"ERR MAXLEN can't be negative")
+_NEGATIVE_COUNT: Final = ErrorReply(b"ERR COUNT can't be negative")
+_NEGATIVE_MAXLEN: Final = ErrorReply(b"ERR MAXLEN can't be negative")
 
 
 def find(space: Keyspace, key: bytes) -> Tree | None:
@@ -99,7 +99,7 @@ def rpop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _pop(space: Keyspace, argv: list[bytes], left: bool) -> Reply:
     if len(argv) > 3:
-        raise Refused(Refusal(b"ERR wrong number of arguments for '%b' command" % argv[0].lower()))
+        raise CommandFailed(ErrorReply(b"ERR wrong number of arguments for '%b' command" % argv[0].lower()))
     count = take_count(argv[2]) if len(argv) == 3 else 1
     tree = find(space, argv[1])
     if tree is None:
@@ -136,7 +136,7 @@ def rpoplpush(space: Keyspace, argv: list[bytes]) -> Reply:
 def take_end(word: bytes) -> bool:
     """Return whether a word says LEFT, and not RIGHT."""
     if word.upper() not in (b"LEFT", b"RIGHT"):
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     return word.upper() == b"LEFT"
 
 
@@ -182,22 +182,22 @@ def take_mpop(
     """Return the keys of an LMPOP, whether it takes from the first of two ends, and how many elements."""
     number = take_integer(argv[at], _BAD_NUMKEYS)
     if number < 1:
-        raise Refused(_BAD_NUMKEYS)
+        raise CommandFailed(_BAD_NUMKEYS)
     rest = argv[at + 1 + number :]
     if not rest:
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     if rest[0].upper() not in ends:
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     left = rest[0].upper() == ends[0]
     if len(rest) == 1:
         return argv[at + 1 : at + 1 + number], left, 1
     if len(rest) < 3 or rest[1].upper() != b"COUNT":
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     count = take_integer(rest[2], _BAD_COUNT)
     if count < 1:
-        raise Refused(_BAD_COUNT)
+        raise CommandFailed(_BAD_COUNT)
     if len(rest) > 3:
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     return argv[at + 1 : at + 1 + number], left, min(count, ITEMS_MAX)
 
 
@@ -350,7 +350,7 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
     """Return elements from a position on, or none when one command may not write as many anew."""
     try:
         return tree.value_range(start, count) if count <= ITEMS_MAX else []
-    except Refused:
+    except CommandFailed:
         return []
 
 

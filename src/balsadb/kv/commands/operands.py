@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import WRONG_TYPE, Refused
+from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import Tree
@@ -35,7 +35,7 @@ class Operand:
 
 
 def find_operands(space: Keyspace, keys: list[bytes], kinds: tuple[int, ...]) -> list[Operand | None]:
-    """Return what keys hold, or None for each that is not there. Raises Refused for another kind."""
+    """Return what keys hold, or None for each that is not there. Raises CommandFailed for another kind."""
     operands: list[Operand | None] = []
     size = 0
     for key in keys:
@@ -45,7 +45,7 @@ def find_operands(space: Keyspace, keys: list[bytes], kinds: tuple[int, ...]) ->
             continue
         collection = record[0]
         if not isinstance(collection, Collection) or collection.kind not in kinds:
-            raise Refused(WRONG_TYPE)
+            raise CommandFailed(WRONG_TYPE)
         size += collection.size
         operands.append(Operand(space, key, collection, size <= HELD_BYTES_MAX))
     return operands

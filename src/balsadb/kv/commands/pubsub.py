@@ -9,7 +9,7 @@ from balsadb.kv.commands.local import local, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.reply import OK, Publication, Receipt, Reply
+from balsadb.kv.protocol.reply import OK, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _pubsub = Family("pubsub", "pubsub")
@@ -19,7 +19,7 @@ def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
     space.spend(sum(len(word) for word in argv))
     message = Publication(argv[1], argv[2], shard)
     space.observed.messages.append(message)
-    return Receipt(message)
+    return PublishCount(message)
 
 
 @_pubsub.command("PUBLISH", 3, "2.0.0", "pubsub loading stale fast", "", "channel message", kind=Kind.WRITE)

@@ -14,7 +14,7 @@ from balsadb.kv.protocol.errors import NOT_AN_INTEGER
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 
@@ -30,7 +30,7 @@ def digest_at(space: Keyspace, argv: list[bytes]) -> Reply:
         return NOT_AN_INTEGER
     kept = space.digests.kept.get(index)
     if kept is None:
-        return Refusal(b"ERR no digest of index %d is kept, only the last %d" % (index, DIGESTS_KEPT))
+        return ErrorReply(b"ERR no digest of index %d is kept, only the last %d" % (index, DIGESTS_KEPT))
     return [index, kept]
 
 

@@ -6,15 +6,15 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import check_reply, take_negatable
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import ITEMS_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 
 _COUNT_MAX: Final = 2**62 - 1
-_OUT_OF_RANGE: Final = Refusal(b"ERR value is out of range")
-_TOO_MANY: Final = Refusal(b"ERR no more than %d elements are drawn at a time" % ITEMS_MAX)
+_OUT_OF_RANGE: Final = ErrorReply(b"ERR value is out of range")
+_TOO_MANY: Final = ErrorReply(b"ERR no more than %d elements are drawn at a time" % ITEMS_MAX)
 
 
 def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
@@ -24,9 +24,9 @@ def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
         return None, False
     count = take_negatable(argv[2])
     if len(argv) > 4 or (len(argv) == 4 and argv[3].upper() != option):
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     if len(argv) == 4 and not -_COUNT_MAX <= count <= _COUNT_MAX:
-        raise Refused(_OUT_OF_RANGE)
+        raise CommandFailed(_OUT_OF_RANGE)
     return count, len(argv) == 4
 
 
@@ -50,7 +50,7 @@ def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
     if count is None:
         return [chance.below(size)]
     if min(abs(count), size if count > 0 else abs(count)) > ITEMS_MAX:
-        raise Refused(_TOO_MANY)
+        raise CommandFailed(_TOO_MANY)
     if count > 0:
         return chance.some(size, count)
     return [chance.below(size) for _ in range(-count)]

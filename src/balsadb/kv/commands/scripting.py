@@ -15,23 +15,29 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.protocol.errors import NOT_IN_SCRIPT, OVER_BUDGET, SCRIPT_TOO_LARGE, Refused, wrong_arity
+from balsadb.kv.protocol.errors import (
+    NOT_IN_SCRIPT,
+    OVER_BUDGET,
+    SCRIPT_TOO_LARGE,
+    CommandFailed,
+    wrong_arity,
+)
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
     Blocked,
-    Distinct,
-    Keyed,
-    Mapping,
+    ErrorReply,
+    KeyedReply,
+    MapReply,
     NullArray,
     Pairs,
-    Receipt,
-    Refusal,
+    PublishCount,
     Reply,
+    SetReply,
     Status,
-    Text,
+    Verbatim,
 )
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
@@ -42,15 +48,15 @@ from balsadb.lua.runtime.limits import STEPS_MAX
 
 _scripting = Family("scripting", "scripting")
 
-_NO_FUNCTION: Final = Refusal(b"ERR Function not found")
-_BAD_NUMBER: Final = Refusal(b"ERR Bad number of keys provided")
-_WRITES_IN_READ: Final = Refusal(b"ERR Can not execute a script with write flag using *_ro command.")
-_NO_SCRIPT: Final = Refusal(b"NOSCRIPT No matching script. Please use EVAL.")
-_NEGATIVE: Final = Refusal(b"ERR Number of keys can't be negative")
-_TOO_MANY: Final = Refusal(b"ERR Number of keys can't be greater than number of args")
-NOT_BUSY: Final = Refusal(b"NOTBUSY No scripts in execution right now.")
-_NO_DEBUGGER: Final = Refusal(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
-_FORMS: Final = Forms(Status, Refusal, NullArray, Mapping, Distinct, Pairs, Text)
+_NO_FUNCTION: Final = ErrorReply(b"ERR Function not found")
+_BAD_NUMBER: Final = ErrorReply(b"ERR Bad number of keys provided")
+_WRITES_IN_READ: Final = ErrorReply(b"ERR Can not execute a script with write flag using *_ro command.")
+_NO_SCRIPT: Final = ErrorReply(b"NOSCRIPT No matching script. Please use EVAL.")
+_NEGATIVE: Final = ErrorReply(b"ERR Number of keys can't be negative")
+_TOO_MANY: Final = ErrorReply(b"ERR Number of keys can't be greater than number of args")
+NOT_BUSY: Final = ErrorReply(b"NOTBUSY No scripts in execution right now.")
+_NO_DEBUGGER: Final = ErrorReply(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
+_FORMS: Final = Forms(Status, ErrorReply, NullArray, MapReply, SetReply, Pairs, Verbatim)
 _NOTICE: Final = 2
 """Lines of a lower level are dropped, as by a Redis with its default `loglevel`."""
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
@@ -93,7 +99,7 @@ class _Commands(Host):
         else:
             try:
                 reply = command.handler(inner, words)
-            except Refused as refused:
+            except CommandFailed as refused:
                 reply = refused.refusal
         if reply is None or isinstance(reply, (bytes, int)) or reply is _OK:
             return reply
@@ -101,9 +107,9 @@ class _Commands(Host):
             raise _Exhausted
         if isinstance(reply, Blocked):
             return reply.otherwise
-        if isinstance(reply, Keyed):
+        if isinstance(reply, KeyedReply):
             return [[key, value] for key, value in reply.pairs]
-        return 0 if isinstance(reply, Receipt) else reply
+        return 0 if isinstance(reply, PublishCount) else reply
 
     def _find(self, name: bytes) -> Command | None:
         """Look a name up. The very object that the script has for it is found sooner than an equal one."""
@@ -184,7 +190,7 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
     except ScriptError as error:
         space.spent += inner.spent  # the work was done, though in vain
-        return Refusal(error.text)
+        return ErrorReply(error.text)
     except _Exhausted:
         space.spent = CHANGE_BYTES_MAX + 1  # the work was done, though in vain
         return SCRIPT_TOO_LARGE
@@ -220,7 +226,7 @@ def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
         scripts = space.scripts
         script = scripts.read(argv[1]) if reads_only else scripts.add(argv[1], loaded=False)
     except LuaSyntaxError as error:
-        return Refusal(error.text)
+        return ErrorReply(error.text)
     return run(space, script, argv, reads_only)
 
 
@@ -296,10 +302,10 @@ for _name, _handler, _first, _since, _what in (
 
 
 def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
-    """Return a subcommand of SCRIPT or FUNCTION. Raises Refused in a script, as Redis does: to read a text
+    """Return a subcommand of SCRIPT or FUNCTION. Raises CommandFailed in a script, as Redis does: to read a text
     takes up to seconds, and no price of a command covers that."""
     if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
-        raise Refused(NOT_IN_SCRIPT)
+        raise CommandFailed(NOT_IN_SCRIPT)
     return subcommand
 
 
@@ -310,12 +316,12 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
             try:
                 return space.scripts.add(argv[2], loaded=True).sha
             except LuaSyntaxError as error:
-                return Refusal(error.text)
+                return ErrorReply(error.text)
         case b"EXISTS":
             return [int(sha.lower() in space.scripts) for sha in argv[2:]]
         case b"FLUSH":
             if len(argv) > 3 or (len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC")):
-                raise Refused(_BAD_FLUSH)
+                raise CommandFailed(_BAD_FLUSH)
             space.scripts.clear()
             return OK
         case b"KILL":
@@ -325,7 +331,7 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
     return help_of(argv, SCRIPT)
 
 
-_BAD_FLUSH: Final = Refusal(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+_BAD_FLUSH: Final = ErrorReply(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 _SLOW: Final = b"slow scripting"
 SCRIPT: Final = (
     sub(b"DEBUG", 3, b"noscript", b"Refused: there is no debugger", _SLOW, syntax=b"YES | SYNC | NO"),

@@ -25,9 +25,9 @@ from balsadb.kv.protocol.limits import (
     SESSION_TTL_MS_MIN,
 )
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Blocked, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, Blocked, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import ONCE_WORDS, CommandRecord
+from balsadb.kv.state.session_record import ONCE_ARGUMENTS, CommandRecord
 from balsadb.kv.state.sessions import Session
 
 LAST: Final = b"!"
@@ -84,7 +84,7 @@ class Attempt:
 
 def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """ONCE id sequence ack command [argument ...]."""
-    command = argv[ONCE_WORDS:]
+    command = argv[ONCE_ARGUMENTS:]
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
         return EXEC_WITHOUT_MULTI  # the front makes another thing of it where there is a MULTI
     attempt = Attempt(space.sessions.newest.note(space.position))
@@ -96,7 +96,7 @@ def last_attempt(argv: list[bytes]) -> list[bytes] | None:
     """Return what to run when the time of a ONCE that waits is over; None for a command without a number."""
     if len(argv[0]) != len(ONCE) or argv[0].upper() != ONCE:
         return None
-    return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *argv[ONCE_WORDS:]]
+    return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *argv[ONCE_ARGUMENTS:]]
 
 
 def session(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -131,7 +131,7 @@ def _open(space: Keyspace, argv: list[bytes]) -> Reply:
     if ttl_ms is None or not SESSION_TTL_MS_MIN <= ttl_ms <= SESSION_TTL_MS_MAX:
         return BAD_TTL
     reply = space.sessions.open(nonce, ttl_ms, (space.index, space.position))
-    if not isinstance(reply, Refusal):
+    if not isinstance(reply, ErrorReply):
         space.spent += len(reply)
     return reply
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 
 SECOND_MS: Final = 1_000
@@ -42,14 +42,14 @@ class Options:
     time: bytes | None = None
     """When the key is to expire, as it was given."""
 
-    def deadline(self, space: Keyspace, command: bytes) -> int | Refusal:
+    def deadline(self, space: Keyspace, command: bytes) -> int | ErrorReply:
         """Return when the key is to expire, 0 for never."""
         if self.time is None:
             return 0
         return positive_deadline(space, self.time, self.unit_ms, self.relative, command)
 
 
-def parse_options(words: list[bytes], *, setting: bool) -> Options | Refusal:
+def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
     """Return the options of SET, or those of GETEX. One may stand twice; the later one counts then."""
     options = Options()
     expiring = b""
@@ -85,7 +85,7 @@ def parse_options(words: list[bytes], *, setting: bool) -> Options | Refusal:
 
 def positive_deadline(
     space: Keyspace, text: bytes, unit_ms: int, relative: bool, command: bytes
-) -> int | Refusal:
+) -> int | ErrorReply:
     """Return the deadline for a time that must be greater than 0, as `SET` and `SETEX` want it."""
     time = integer(text)
     if time is None:

@@ -9,18 +9,18 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.sampling import draw, take_drawing
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import LOOKUPS_MAX
-from balsadb.kv.protocol.reply import Distinct, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET
 from balsadb.kv.types.btree import ABSENT, Tree, looks_at
 
 _set = Family("set")
 
-_NEGATIVE_LIMIT: Final = Refusal(b"ERR LIMIT can't be negative")
-_BAD_NUMKEYS: Final = Refusal(b"ERR numkeys should be greater than 0")
-_TOO_MANY_KEYS: Final = Refusal(b"ERR Number of keys can't be greater than number of args")
+_NEGATIVE_LIMIT: Final = ErrorReply(b"ERR LIMIT can't be negative")
+_BAD_NUMKEYS: Final = ErrorReply(b"ERR numkeys should be greater than 0")
+_TOO_MANY_KEYS: Final = ErrorReply(b"ERR Number of keys can't be greater than number of args")
 
 
 def find(space: Keyspace, key: bytes) -> Tree | None:
@@ -29,8 +29,8 @@ def find(space: Keyspace, key: bytes) -> Tree | None:
     return None if collection is None else Tree(space, collection)
 
 
-def _members(members: list[bytes]) -> Distinct:
-    return Distinct(list(members))
+def _members(members: list[bytes]) -> SetReply:
+    return SetReply(list(members))
 
 
 @_set.command("SADD", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key member [member ...]")
@@ -83,7 +83,7 @@ def smembers(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all members."""
     tree = find(space, argv[1])
     if tree is None:
-        return Distinct([])
+        return SetReply([])
     check_items(len(tree), b"SMEMBERS", b"SSCAN")
     return _members(tree.key_range())
 
@@ -124,7 +124,7 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
     count = take_count(argv[2]) if len(argv) == 3 else None
     tree = find(space, argv[1])
     if tree is None:
-        return None if count is None else Distinct([])
+        return None if count is None else SetReply([])
     members = [member for member, _ in draw(space, tree.at, len(tree), count)]
     if members:
         space.spend(len(argv[1]) + sum(map(len, members)))
@@ -277,9 +277,9 @@ def take_keys(argv: list[bytes]) -> list[bytes]:
     """Return the keys behind their number, which is the first word."""
     number = take_integer(argv[1], _BAD_NUMKEYS)
     if number < 1:
-        raise Refused(_BAD_NUMKEYS)
+        raise CommandFailed(_BAD_NUMKEYS)
     if number > len(argv) - 2:
-        raise Refused(_TOO_MANY_KEYS)
+        raise CommandFailed(_TOO_MANY_KEYS)
     return argv[2 : 2 + number]
 
 
@@ -288,7 +288,7 @@ def take_limit(argv: list[bytes], start: int) -> int:
     limit = 0
     for at in range(start, len(argv), 2):
         if argv[at].upper() != b"LIMIT" or at + 1 == len(argv):
-            raise Refused(SYNTAX_ERROR)
+            raise CommandFailed(SYNTAX_ERROR)
         limit = take_count(argv[at + 1], _NEGATIVE_LIMIT)
     return limit
 

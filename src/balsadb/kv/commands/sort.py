@@ -8,18 +8,18 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE, Refused, check_items
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE, CommandFailed, check_items
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
-from balsadb.kv.types.sorted_sets import Ranking
+from balsadb.kv.types.sorted_sets import SortedSet
 
 _sorting = Family("generic", "dangerous")
 
-_NO_NUMBER: Final = Refusal(b"ERR One or more scores can't be converted into double")
+_NO_NUMBER: Final = ErrorReply(b"ERR One or more scores can't be converted into double")
 
 
 def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
@@ -28,14 +28,14 @@ def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
         return []
     collection = record[0]
     if not isinstance(collection, Collection) or collection.kind not in (LIST, SET, SORTED_SET):
-        raise Refused(WRONG_TYPE)
+        raise CommandFailed(WRONG_TYPE)
     tree = Tree(space, collection)
     check_items(len(tree), command, b"smaller collections")
     if collection.kind == LIST:
         return tree.value_range()
     if collection.kind == SET:
         return tree.key_range()
-    return [member for member, _ in Ranking(space, collection).by_rank(0, len(tree))]
+    return [member for member, _ in SortedSet(space, collection).by_rank(0, len(tree))]
 
 
 def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
@@ -107,7 +107,7 @@ class _Order:
                     self.target = words[at + 1]
                     at += 1
                 case _:
-                    raise Refused(SYNTAX_ERROR)
+                    raise CommandFailed(SYNTAX_ERROR)
             at += 1
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
@@ -145,14 +145,16 @@ def _number(text: bytes) -> float:
     text = text.partition(b"\0")[0]
     number = parse_score(text.lstrip()) if text else 0.0
     if number is None or (math.isinf(number) and b"n" not in text.lower()):  # too large, and not `inf`
-        raise Refused(_NO_NUMBER)
+        raise CommandFailed(_NO_NUMBER)
     return number
 
 
 def _check_right(space: Keyspace, option: bytes) -> None:
     """Refuse an option that may read any key to a user without that right."""
     if space.asker is not None and not space.asker.reads_all_keys:
-        raise Refused(Refusal(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option))
+        raise CommandFailed(
+            ErrorReply(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option)
+        )
 
 
 def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:

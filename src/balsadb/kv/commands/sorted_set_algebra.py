@@ -13,8 +13,8 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.sets import take_limit, without
 from balsadb.kv.commands.sorted_sets import reply_scored, store
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import score_prefix
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET, SORTED_SET
@@ -22,7 +22,7 @@ from balsadb.kv.types.btree import ABSENT
 
 _zset = Family("sorted-set")
 
-_BAD_WEIGHT: Final = Refusal(b"ERR weight value is not a float")
+_BAD_WEIGHT: Final = ErrorReply(b"ERR weight value is not a float")
 _Scored = list[tuple[bytes, float]]
 
 
@@ -116,9 +116,9 @@ def _take_keys(argv: list[bytes], at: int, name: bytes) -> list[bytes]:
     """Return the keys behind their number."""
     number = take_integer(argv[at])
     if number < 1:
-        raise Refused(Refusal(b"ERR at least 1 input key is needed for '%b' command" % name))
+        raise CommandFailed(ErrorReply(b"ERR at least 1 input key is needed for '%b' command" % name))
     if number > len(argv) - at - 1:
-        raise Refused(SYNTAX_ERROR)
+        raise CommandFailed(SYNTAX_ERROR)
     return argv[at + 1 : at + 1 + number]
 
 
@@ -143,13 +143,13 @@ def _combine(
             case b"AGGREGATE" if command != b"ZDIFF" and place + 1 < len(words):
                 found = _AGGREGATES.get(words[place + 1].upper())
                 if found is None:
-                    raise Refused(SYNTAX_ERROR)
+                    raise CommandFailed(SYNTAX_ERROR)
                 aggregate = found
                 place += 1
             case b"WITHSCORES" if not storing:
                 with_scores = True
             case _:
-                raise Refused(SYNTAX_ERROR)
+                raise CommandFailed(SYNTAX_ERROR)
         place += 1
     looked = sum(map(len, inputs)) if command == b"ZUNION" else min(map(len, inputs))
     check_items(len(inputs[0]) if command == b"ZDIFF" else looked, name.upper(), b"smaller sets")

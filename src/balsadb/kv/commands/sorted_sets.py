@@ -11,39 +11,39 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.lists import take_mpop
 from balsadb.kv.commands.sampling import draw, take_drawing
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, check_items
-from balsadb.kv.protocol.reply import NullArray, Pairs, Refusal, Reply
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SORTED_SET, Collection
-from balsadb.kv.types.sorted_sets import TREES, Ranking
+from balsadb.kv.types.sorted_sets import TREES, SortedSet
 from balsadb.util.doubles import shortest
 
 _zset = Family("sorted-set")
 
-_NX_AND_XX: Final = Refusal(b"ERR XX and NX options at the same time are not compatible")
-_GT_LT_NX: Final = Refusal(b"ERR GT, LT, and/or NX options at the same time are not compatible")
-_ONE_PAIR: Final = Refusal(b"ERR INCR option supports a single increment-element pair")
-_NAN: Final = Refusal(b"ERR resulting score is not a number (NaN)")
-_BAD_SCORES: Final = Refusal(b"ERR min or max is not a float")
-_BAD_NAMES: Final = Refusal(b"ERR min or max not valid string range item")
-_LIMIT_ALONE: Final = Refusal(
+_NX_AND_XX: Final = ErrorReply(b"ERR XX and NX options at the same time are not compatible")
+_GT_LT_NX: Final = ErrorReply(b"ERR GT, LT, and/or NX options at the same time are not compatible")
+_ONE_PAIR: Final = ErrorReply(b"ERR INCR option supports a single increment-element pair")
+_NAN: Final = ErrorReply(b"ERR resulting score is not a number (NaN)")
+_BAD_SCORES: Final = ErrorReply(b"ERR min or max is not a float")
+_BAD_NAMES: Final = ErrorReply(b"ERR min or max not valid string range item")
+_LIMIT_ALONE: Final = ErrorReply(
     b"ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
 )
-_SCORES_BYLEX: Final = Refusal(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+_SCORES_BYLEX: Final = ErrorReply(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 _OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"})
 
 
-def find(space: Keyspace, key: bytes) -> Ranking | None:
+def find(space: Keyspace, key: bytes) -> SortedSet | None:
     """Return the sorted set of a key to be read, or None."""
     collection = space.collection(key, SORTED_SET)
-    return None if collection is None else Ranking(space, collection)
+    return None if collection is None else SortedSet(space, collection)
 
 
-def own(space: Keyspace, key: bytes) -> tuple[Ranking, Collection]:
+def own(space: Keyspace, key: bytes) -> tuple[SortedSet, Collection]:
     """Return the sorted set of a key to be changed."""
     collection = space.own(key, SORTED_SET, TREES)
-    return Ranking(space, collection), collection
+    return SortedSet(space, collection), collection
 
 
 def reply_scored(found: list[tuple[bytes, float]], with_scores: bool) -> Reply:
@@ -209,7 +209,7 @@ def _score_bound(word: bytes) -> tuple[float, bool]:
     return take_score((word[1:] if exclusive else word) or b"0", _BAD_SCORES), not exclusive
 
 
-def score_bounds(ranking: Ranking, low: bytes, high: bytes) -> _Bounds:
+def score_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
     """Return which ranks have scores between two limits."""
     (least, with_least), (most, with_most) = _score_bound(low), _score_bound(high)
     start = ranking.below(least, not with_least)
@@ -222,7 +222,7 @@ def check_scores(low: bytes, high: bytes) -> None:
     _score_bound(high)
 
 
-def _name_place(ranking: Ranking, word: bytes, high: bool) -> int:
+def _name_place(ranking: SortedSet, word: bytes, high: bool) -> int:
     if word == b"-":
         return 0
     if word == b"+":
@@ -233,10 +233,10 @@ def _name_place(ranking: Ranking, word: bytes, high: bool) -> int:
 def check_names(*words: bytes) -> None:
     """Refuse words that are no limits of names."""
     if any(word not in (b"-", b"+") and word[:1] not in (b"[", b"(") for word in words):
-        raise Refused(_BAD_NAMES)
+        raise CommandFailed(_BAD_NAMES)
 
 
-def name_bounds(ranking: Ranking, low: bytes, high: bytes) -> _Bounds:
+def name_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
     """Return which members stand between two names, by their position among all members."""
     start = _name_place(ranking, low, False)
     return start, max(0, _name_place(ranking, high, True) - start)
@@ -269,13 +269,13 @@ class _Range:
                 case b"BYSCORE" | b"BYLEX" if not fixed:
                     self.by = words[at].upper()
                 case _:
-                    raise Refused(SYNTAX_ERROR)
+                    raise CommandFailed(SYNTAX_ERROR)
             at += 1
         self.by = b"" if self.by == b"RANK" else self.by
         if limited and not self.by:
-            raise Refused(_LIMIT_ALONE)
+            raise CommandFailed(_LIMIT_ALONE)
         if self.with_scores and self.by == b"BYLEX":
-            raise Refused(_SCORES_BYLEX if not fixed else SYNTAX_ERROR)
+            raise CommandFailed(_SCORES_BYLEX if not fixed else SYNTAX_ERROR)
         if self.backwards and self.by:
             start, stop = stop, start
         self.start, self.stop = start, stop
@@ -287,14 +287,14 @@ class _Range:
             take_integer(start)
             take_integer(stop)
 
-    def find(self, ranking: Ranking, command: bytes) -> list[tuple[bytes, float]]:
+    def find(self, ranking: SortedSet, command: bytes) -> list[tuple[bytes, float]]:
         """Return the members in their order, with their scores."""
         start, count = self._bounds(ranking, command)
         by_name = self.by == b"BYLEX"
         found = ranking.members.item_range(start, count) if by_name else ranking.by_rank(start, count)
         return found[::-1] if self.backwards else found
 
-    def reply(self, ranking: Ranking, command: bytes) -> Reply:
+    def reply(self, ranking: SortedSet, command: bytes) -> Reply:
         """Return what the command answers."""
         if self.with_scores:
             return Pairs(list(self.find(ranking, command)))
@@ -303,7 +303,7 @@ class _Range:
         found = ranking.members.key_range(start, count) if by_name else ranking.names_by_rank(start, count)
         return list(found[::-1] if self.backwards else found)
 
-    def _bounds(self, ranking: Ranking, command: bytes) -> _Bounds:
+    def _bounds(self, ranking: SortedSet, command: bytes) -> _Bounds:
         if self.by == b"BYSCORE":
             start, count = score_bounds(ranking, self.start, self.stop)
         elif self.by == b"BYLEX":

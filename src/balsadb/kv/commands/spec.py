@@ -14,7 +14,7 @@ from balsadb.kv.state.keyspace import Keyspace
 
 Handler: TypeAlias = Callable[[Keyspace, list[bytes]], Reply]
 """Runs one command whose arity fits. Makes all its changes or, on a refusal, none (rule S4), which it returns
-or raises as `Refused`; it raises nothing else."""
+or raises as `CommandFailed`; it raises nothing else."""
 
 
 class Kind(IntEnum):

@@ -13,7 +13,7 @@ from balsadb.kv.commands.streams import find, own, take_id, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
 from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
@@ -36,11 +36,11 @@ from balsadb.kv.types.streams import (
 
 _stream = Family("stream")
 
-_NO_KEY: Final = Refusal(
+_NO_KEY: Final = ErrorReply(
     b"ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
     b"MKSTREAM option to create an empty stream automatically."
 )
-_BUSY: Final = Refusal(b"BUSYGROUP Consumer Group name already exists")
+_BUSY: Final = ErrorReply(b"BUSYGROUP Consumer Group name already exists")
 
 _SLOW: Final = b"stream slow"
 _CHANGE: Final = b"write stream slow"
@@ -91,10 +91,10 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
             elif argv[at].upper() == b"ENTRIESREAD" and at + 1 < len(argv):
                 read = take_integer(argv[at + 1])
                 if read < -1:
-                    return Refusal(b"ERR value for ENTRIESREAD must be positive or -1")
+                    return ErrorReply(b"ERR value for ENTRIESREAD must be positive or -1")
                 at += 2
             else:
-                return Refusal(
+                return ErrorReply(
                     b"ERR unknown subcommand or wrong number of arguments for '%b'. Try XGROUP HELP."
                     % shown(argv[1])
                 )
@@ -112,7 +112,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     if group is None:
         if name == b"DESTROY":
             return 0
-        return Refusal(b"NOGROUP No such consumer group '%b' for key name '%b'" % (wanted, key))
+        return ErrorReply(b"NOGROUP No such consumer group '%b' for key name '%b'" % (wanted, key))
     id = FIRST
     if name == b"SETID":
         id = {b"-": FIRST, b"+": LAST}.get(argv[4]) or _group_id(former, argv[4])
@@ -235,7 +235,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     stream = find(space, argv[1])
     if stream is None or stream.find_group(argv[2]) is None:
         return no_group(argv[1], argv[2])
-    idle_ms = max(0, take_integer(argv[4], Refusal(b"ERR Invalid min-idle-time argument for XCLAIM")))
+    idle_ms = max(0, take_integer(argv[4], ErrorReply(b"ERR Invalid min-idle-time argument for XCLAIM")))
     at = 5
     ids: list[bytes] = []
     while at < len(argv) and (id := parse_id(argv[at], 0)) is not None:
@@ -250,24 +250,24 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             at += 1
             continue
         if at + 1 == len(argv):
-            return Refusal(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
+            return ErrorReply(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
         match option:
             case b"IDLE":
                 delivered_ms = now_ms - take_integer(
-                    argv[at + 1], Refusal(b"ERR Invalid IDLE option argument for XCLAIM")
+                    argv[at + 1], ErrorReply(b"ERR Invalid IDLE option argument for XCLAIM")
                 )
             case b"TIME":
                 delivered_ms = space.ahead_ms + take_integer(
-                    argv[at + 1], Refusal(b"ERR Invalid TIME option argument for XCLAIM")
+                    argv[at + 1], ErrorReply(b"ERR Invalid TIME option argument for XCLAIM")
                 )
             case b"RETRYCOUNT":
                 times = take_count(
-                    argv[at + 1], Refusal(b"ERR Invalid RETRYCOUNT option argument for XCLAIM")
+                    argv[at + 1], ErrorReply(b"ERR Invalid RETRYCOUNT option argument for XCLAIM")
                 )
             case b"LASTID":
                 last = take_id(argv[at + 1])
             case _:
-                return Refusal(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
+                return ErrorReply(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
         at += 2
     if not just_id:
         _check_claimed(space, argv[1], ids)
@@ -318,14 +318,14 @@ def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
 )
 def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     """Do what XCLAIM does with the next entries that are pending for long; return where to go on, too."""
-    idle_ms = max(0, take_integer(argv[4], Refusal(b"ERR Invalid min-idle-time argument for XAUTOCLAIM")))
+    idle_ms = max(0, take_integer(argv[4], ErrorReply(b"ERR Invalid min-idle-time argument for XAUTOCLAIM")))
     bounds = take_interval(argv[5], b"+")
     count, just_id, at = 100, False, 6
     while at < len(argv):
         if argv[at].upper() == b"COUNT" and at + 1 < len(argv):
-            count = take_integer(argv[at + 1], Refusal(b"ERR COUNT must be > 0"))
+            count = take_integer(argv[at + 1], ErrorReply(b"ERR COUNT must be > 0"))
             if not 0 < count <= ITEMS_MAX:
-                return Refusal(b"ERR COUNT must be > 0")
+                return ErrorReply(b"ERR COUNT must be > 0")
             at += 2
         elif argv[at].upper() == b"JUSTID":
             just_id = True

@@ -12,7 +12,7 @@ from balsadb.kv.commands.streams import find, show_entries
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
 from balsadb.kv.protocol.limits import ITEMS_MAX
-from balsadb.kv.protocol.reply import Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.streams import (
     ACTIVE,
@@ -70,7 +70,7 @@ def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
     if name == b"CONSUMERS":
         group = stream.find_group(argv[3])
         if group is None:
-            return Refusal(b"NOGROUP No such consumer group '%b' for key name '%b'" % (argv[3], argv[2]))
+            return ErrorReply(b"NOGROUP No such consumer group '%b' for key name '%b'" % (argv[3], argv[2]))
         return [_describe_consumer(space, consumer) for consumer in _by_name(group.plain[CONSUMERS])]
     if len(argv) == 3:
         return _describe(stream)
@@ -108,7 +108,7 @@ def _describe(stream: Stream) -> Reply:
         else [None, None]
     )
     pairs: list[tuple[Reply, Reply]] = [(b"groups", len(stream.groups)), (b"first-entry", ends[0])]
-    return Mapping([*_figures(stream), *pairs, (b"last-entry", ends[1])])
+    return MapReply([*_figures(stream), *pairs, (b"last-entry", ends[1])])
 
 
 def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
@@ -118,7 +118,7 @@ def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
         group = stream.find_group(plain[NAME])
         assert group is not None
         groups.append(_describe_group_fully(space, stream, group, count))
-    return Mapping([*_figures(stream), (b"entries", entries), (b"groups", groups)])
+    return MapReply([*_figures(stream), (b"entries", entries), (b"groups", groups)])
 
 
 def _lag(stream: Stream, plain: list[Any]) -> Reply:
@@ -140,7 +140,7 @@ def _progress(stream: Stream, plain: list[Any]) -> list[tuple[Reply, Reply]]:
 def _describe_group(stream: Stream, plain: list[Any]) -> Reply:
     pending = sum([consumer[PENDING] for consumer in plain[CONSUMERS]])
     pairs: list[tuple[Reply, Reply]] = [(b"name", plain[NAME]), (b"consumers", len(plain[CONSUMERS]))]
-    return Mapping([*pairs, (b"pending", pending), *_progress(stream, plain)])
+    return MapReply([*pairs, (b"pending", pending), *_progress(stream, plain)])
 
 
 def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: int) -> Reply:
@@ -154,7 +154,7 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
             _, delivered_ms, times = group.pending.get(id)
             own.append([show_id(id), _date(space, delivered_ms), times])
         consumers.append(
-            Mapping(
+            MapReply(
                 [
                     (b"name", consumer[WHO]),
                     (b"seen-time", _date(space, consumer[SEEN])),
@@ -165,7 +165,7 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
             )
         )
     pairs = [*_progress(stream, group.plain), (b"pel-count", len(group.pending))]
-    return Mapping([(b"name", group.plain[NAME]), *pairs, (b"pending", pending), (b"consumers", consumers)])
+    return MapReply([(b"name", group.plain[NAME]), *pairs, (b"pending", pending), (b"consumers", consumers)])
 
 
 def _date(space: Keyspace, log_time_ms: int) -> int:
@@ -175,7 +175,7 @@ def _date(space: Keyspace, log_time_ms: int) -> int:
 
 def _describe_consumer(space: Keyspace, consumer: list[Any]) -> Reply:
     inactive = -1 if consumer[ACTIVE] < 0 else max(0, space.now_ms - consumer[ACTIVE])
-    return Mapping(
+    return MapReply(
         [
             (b"name", consumer[WHO]),
             (b"pending", consumer[PENDING]),

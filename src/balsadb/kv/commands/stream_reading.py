@@ -7,9 +7,9 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
-from balsadb.kv.protocol.reply import Keyed, NullArray, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
@@ -29,27 +29,27 @@ from balsadb.kv.types.streams import (
 
 _stream = Family("stream")
 
-_NO_GROUP: Final = Refusal(b"ERR Missing GROUP option for XREADGROUP")
-_NOT_IN_XREAD: Final = Refusal(
+_NO_GROUP: Final = ErrorReply(b"ERR Missing GROUP option for XREADGROUP")
+_NOT_IN_XREAD: Final = ErrorReply(
     b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
 )
 
 
-def no_group(key: bytes, group: bytes, more: bytes = b"") -> Refusal:
+def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
     """Refuse to work with a group that is not there."""
-    return Refusal(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
+    return ErrorReply(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
 
 
-def _unbalanced(grouped: bool) -> Refusal:
+def _unbalanced(grouped: bool) -> ErrorReply:
     name, sign = (b"xreadgroup", b">") if grouped else (b"xread", b"$")
-    return Refusal(
+    return ErrorReply(
         b"ERR Unbalanced '%b' list of streams: for each stream key an ID or '%b' must be specified."
         % (name, sign)
     )
 
 
-def _meaningless(id: bytes) -> Refusal:
-    return Refusal(
+def _meaningless(id: bytes) -> ErrorReply:
+    return ErrorReply(
         b"ERR The %b ID is meaningless in the context of XREADGROUP: you want to read the history of this "
         b"consumer by specifying a proper ID, or use the > ID to get new messages. The %b ID would just "
         b"return an empty result set." % (id, id)
@@ -86,17 +86,17 @@ class _Reading:
     def _check(self, space: Keyspace, name: bytes, grouped: bool) -> None:
         # Not in `__init__`: there the compiler takes it for certain that the group is still None.
         if grouped and self.group is None:
-            raise Refused(_NO_GROUP)
+            raise CommandFailed(_NO_GROUP)
         if self.block_ms >= 0 and space.scripting:
             text = b"ERR %b command is not allowed with BLOCK option from scripts"
-            raise Refused(Refusal(text % name))
+            raise CommandFailed(ErrorReply(text % name))
 
     def _take_option(self, argv: list[bytes], at: int, grouped: bool) -> int:
         """Take an option and return where the next one is; STREAMS is the last."""
         option, more = argv[at].upper() if at < len(argv) else b"", len(argv) - at - 1
         if option in (b"GROUP", b"NOACK") and not grouped:
-            raise Refused(
-                Refusal(
+            raise CommandFailed(
+                ErrorReply(
                     b"ERR The %b option is only supported by XREADGROUP. You called XREAD instead." % option
                 )
             )
@@ -108,14 +108,14 @@ class _Reading:
             return at + 1
         if option == b"STREAMS" and more:
             if more % 2:
-                raise Refused(_unbalanced(grouped))
+                raise CommandFailed(_unbalanced(grouped))
             self.keys, self.ids = argv[at + 1 : at + 1 + more // 2], argv[at + 1 + more // 2 :]
         elif option == b"COUNT" and more:
             self.count = min(ITEMS_MAX, max(0, take_integer(argv[at + 1])) or ITEMS_MAX)
         elif option == b"BLOCK" and more:
             self.block_ms = take_timeout_ms(argv[at + 1])
         else:
-            raise Refused(SYNTAX_ERROR)
+            raise CommandFailed(SYNTAX_ERROR)
         return at + 2
 
 
@@ -145,7 +145,7 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
         if entries:
             found.append((key, show_entries(entries)))
     if found:
-        return Keyed(found)
+        return KeyedReply(found)
     if asked.block_ms < 0:
         return NullArray()
     return space.block(asked.block_ms, NullArray(), ids)
@@ -189,7 +189,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         if entries is not None:
             found.append((key, entries))
     if found:
-        return Keyed(found)
+        return KeyedReply(found)
     if asked.block_ms < 0:
         return NullArray()
     return space.block(asked.block_ms, NullArray())

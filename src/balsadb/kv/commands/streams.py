@@ -6,9 +6,9 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, Refused, check_items, wrong_arity
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items, wrong_arity
 from balsadb.kv.protocol.limits import ITEMS_MAX
-from balsadb.kv.protocol.reply import OK, NullArray, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.types.streams import (
@@ -29,31 +29,31 @@ from balsadb.kv.types.streams import (
 
 _stream = Family("stream")
 
-BAD_ID: Final = Refusal(b"ERR Invalid stream ID specified as stream command argument")
-_NOT_GREATER: Final = Refusal(
+BAD_ID: Final = ErrorReply(b"ERR Invalid stream ID specified as stream command argument")
+_NOT_GREATER: Final = ErrorReply(
     b"ERR The ID specified in XADD is equal or smaller than the target stream top item"
 )
-_ZERO_ID: Final = Refusal(b"ERR The ID specified in XADD must be greater than 0-0")
-_EXHAUSTED: Final = Refusal(b"ERR The stream has exhausted the last possible ID, unable to add more items")
-_NO_LIMIT: Final = Refusal(b"ERR syntax error, LIMIT cannot be used without the special ~ option")
-_LIMIT_OF_NOTHING: Final = Refusal(
+_ZERO_ID: Final = ErrorReply(b"ERR The ID specified in XADD must be greater than 0-0")
+_EXHAUSTED: Final = ErrorReply(b"ERR The stream has exhausted the last possible ID, unable to add more items")
+_NO_LIMIT: Final = ErrorReply(b"ERR syntax error, LIMIT cannot be used without the special ~ option")
+_LIMIT_OF_NOTHING: Final = ErrorReply(
     b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
 )
-_NOTHING_TO_TRIM: Final = Refusal(b"ERR syntax error, XTRIM must be called with a trimming strategy")
-_BOTH_STRATEGIES: Final = Refusal(
+_NOTHING_TO_TRIM: Final = ErrorReply(b"ERR syntax error, XTRIM must be called with a trimming strategy")
+_BOTH_STRATEGIES: Final = ErrorReply(
     b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
 )
 _LIMIT: Final = 100 * NODE_ENTRIES
 """An approximate trim removes this many entries at most by default."""
-_BAD_START: Final = Refusal(b"ERR invalid start ID for the interval")
-_BAD_END: Final = Refusal(b"ERR invalid end ID for the interval")
-_DELETED_GREATER: Final = Refusal(
+_BAD_START: Final = ErrorReply(b"ERR invalid start ID for the interval")
+_BAD_END: Final = ErrorReply(b"ERR invalid end ID for the interval")
+_DELETED_GREATER: Final = ErrorReply(
     b"ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id"
 )
-_BELOW_DELETED: Final = Refusal(
+_BELOW_DELETED: Final = ErrorReply(
     b"ERR The ID specified in XSETID is smaller than current max_deleted_entry_id"
 )
-_TOP_SMALLER: Final = Refusal(b"ERR The ID specified in XSETID is smaller than the target stream top item")
+_TOP_SMALLER: Final = ErrorReply(b"ERR The ID specified in XSETID is smaller than the target stream top item")
 
 
 def find(space: Keyspace, key: bytes) -> Stream | None:
@@ -75,7 +75,7 @@ def take_id(word: bytes, missing: int = 0) -> bytes:
     """Return the id that a word stands for."""
     id = parse_id(word, missing)
     if id is None:
-        raise Refused(BAD_ID)
+        raise CommandFailed(BAD_ID)
     return id
 
 
@@ -101,7 +101,7 @@ class _Options:
             elif option == b"LIMIT" and more:
                 self._limit = take_integer(argv[at + 1])
                 if self._limit < 0:
-                    raise Refused(Refusal(b"ERR The LIMIT argument must be >= 0."))
+                    raise CommandFailed(ErrorReply(b"ERR The LIMIT argument must be >= 0."))
                 at += 2
             elif option == b"NOMKSTREAM" and adds:
                 self.makes = False
@@ -109,16 +109,16 @@ class _Options:
             elif adds:
                 break
             else:
-                raise Refused(SYNTAX_ERROR)
+                raise CommandFailed(SYNTAX_ERROR)
         self.next = at
         if not self.trims and (self._limit > 0 or not adds):
-            raise Refused(_LIMIT_OF_NOTHING if self._limit > 0 else _NOTHING_TO_TRIM)
+            raise CommandFailed(_LIMIT_OF_NOTHING if self._limit > 0 else _NOTHING_TO_TRIM)
         if self._limit >= 0 and not self._about:
-            raise Refused(_NO_LIMIT)
+            raise CommandFailed(_NO_LIMIT)
 
     def _take_threshold(self, option: bytes, argv: list[bytes], at: int) -> int:
         if self.trims:
-            raise Refused(_BOTH_STRATEGIES)
+            raise CommandFailed(_BOTH_STRATEGIES)
         if at + 1 < len(argv) and argv[at] in (b"~", b"="):
             self._about = argv[at] == b"~"
             at += 1
@@ -127,7 +127,7 @@ class _Options:
         else:
             self._max_length = take_integer(argv[at])
             if self._max_length < 0:
-                raise Refused(Refusal(b"ERR The MAXLEN argument must be >= 0."))
+                raise CommandFailed(ErrorReply(b"ERR The MAXLEN argument must be >= 0."))
         return at + 1
 
     @property
@@ -192,7 +192,7 @@ def _wanted_id(word: bytes) -> tuple[int, int]:
 def _choose_id(space: Keyspace, last: bytes, wanted: tuple[int, int] | None) -> bytes:
     millis, number = split_id(last)
     if last == LAST:
-        raise Refused(_EXHAUSTED)
+        raise CommandFailed(_EXHAUSTED)
     if wanted is None:
         if space.date_ms > millis:
             return make_id(space.date_ms, 0)
@@ -201,11 +201,11 @@ def _choose_id(space: Keyspace, last: bytes, wanted: tuple[int, int] | None) -> 
         return following
     if wanted[1] < 0:
         if wanted[0] < millis or (wanted[0] == millis and number == PART_MAX):
-            raise Refused(_NOT_GREATER)
+            raise CommandFailed(_NOT_GREATER)
         return make_id(wanted[0], number + 1 if wanted[0] == millis else int(wanted[0] == 0))
     id = make_id(*wanted)
     if id <= last:
-        raise Refused(_NOT_GREATER)
+        raise CommandFailed(_NOT_GREATER)
     return id
 
 
@@ -255,11 +255,11 @@ def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
     if first[:1] == b"(":
         start = next_id(start) or b""
         if not start:
-            raise Refused(_BAD_START)
+            raise CommandFailed(_BAD_START)
     if last[:1] == b"(":
         end = previous_id(end) or b""
         if not end:
-            raise Refused(_BAD_END)
+            raise CommandFailed(_BAD_END)
     return (start, end) if start <= end else None
 
 
@@ -312,7 +312,7 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
         if option == b"ENTRIESADDED":
             added = take_integer(argv[at + 1])
             if added < 0:
-                return Refusal(b"ERR entries_added must be positive")
+                return ErrorReply(b"ERR entries_added must be positive")
         else:
             deleted = take_id(argv[at + 1])
             if id < deleted:
@@ -325,7 +325,9 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(stream) and id < stream.entries.at(len(stream) - 1)[0]:
         return _TOP_SMALLER
     if 0 <= added < len(stream):
-        return Refusal(b"ERR The entries_added specified in XSETID is smaller than the target stream length")
+        return ErrorReply(
+            b"ERR The entries_added specified in XSETID is smaller than the target stream length"
+        )
     space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     stream.last = id

@@ -8,10 +8,10 @@ from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
-_OUT_OF_RANGE: Final = Refusal(b"ERR offset is out of range")
+_OUT_OF_RANGE: Final = ErrorReply(b"ERR offset is out of range")
 
 
 def getrange(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -6,9 +6,9 @@ from typing import Final
 
 from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.commands.spec import Command, Kind
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, Refused, wrong_arity
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
 from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import Record
@@ -21,10 +21,10 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(argv) == 3:
         return space.write(argv[1], argv[2]) or _OK
     options = parse_options(argv[3:], setting=True)
-    if isinstance(options, Refusal):
+    if isinstance(options, ErrorReply):
         return options
     deadline = options.deadline(space, b"set")
-    if isinstance(deadline, Refusal):
+    if isinstance(deadline, ErrorReply):
         return deadline
     key = argv[1]
     old = None
@@ -103,7 +103,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
     for key in argv[1:]:
         try:
             value = space.value(key)
-        except Refused:
+        except CommandFailed:
             value = None  # it holds something else
         values.append(value)
         if value is not None:

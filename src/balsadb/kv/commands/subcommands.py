@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsadb.kv.commands.spec import Subcommand
-from balsadb.kv.protocol.errors import Refused, unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.errors import CommandFailed, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply, Status
 
 
 def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes:
-    """Return the name of the subcommand that is asked for. Raises Refused when it does not fit."""
+    """Return the name of the subcommand that is asked for. Raises CommandFailed when it does not fit."""
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     found = next((one for one in subcommands if one.name == name), None)
     container = argv[0].upper()
     if found is None:
-        raise Refused(unknown_subcommand(container, argv[1]))
+        raise CommandFailed(unknown_subcommand(container, argv[1]))
     if len(argv) != found.arity if found.arity > 0 else len(argv) < -found.arity:
-        raise Refused(wrong_arity(container.lower() + b"|" + name))
+        raise CommandFailed(wrong_arity(container.lower() + b"|" + name))
     return name
 
 

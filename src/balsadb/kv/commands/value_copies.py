@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import Branch, Collection, Node, Value
 from balsadb.kv.store.records import deadline_of
 
-TOO_LARGE: Final = Refusal(
+TOO_LARGE: Final = ErrorReply(
     b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
     % CHANGE_BYTES_MAX
 )
@@ -34,12 +34,12 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     refusal = space.replace(to, value, deadline_of(record), former)
     space.select(selected)
     if refusal is not None:
-        raise Refused(refusal)
+        raise CommandFailed(refusal)
     return True
 
 
 def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
-    """Return the same value for a key of a database, with pages of its own. Raises Refused when that is
+    """Return the same value for a key of a database, with pages of its own. Raises CommandFailed when that is
     too much."""
     pages = _pages(space, value) if isinstance(value, Collection) else []
     # The key is written with a hint at its deadline, and MOVE removes the other one afterwards.
@@ -69,7 +69,7 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
         assert not isinstance(node, bytes | Collection)
         size += len(node)
         if size > CHANGE_BYTES_MAX:
-            raise Refused(TOO_LARGE)
+            raise CommandFailed(TOO_LARGE)
         found.append((number, node))  # type: ignore[arg-type]
         if isinstance(node, Branch):
             left += node.numbers

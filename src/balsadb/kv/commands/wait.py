@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import NOT_POSITIVE, take_count, take_integer, take_timeout_ms
-from balsadb.kv.protocol.errors import Refused, wrong_arity
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.errors import CommandFailed, wrong_arity
+from balsadb.kv.protocol.reply import ErrorReply
 
 NODES_MAX: Final = 2**31 - 1
-_BAD_LOCAL: Final = Refusal(b"ERR value is out of range, must be between 0 and 1")
+_BAD_LOCAL: Final = ErrorReply(b"ERR value is out of range, must be between 0 and 1")
 
 
 class Copies:
-    """What a WAIT or WAITAOF asks for. Raises Refused for nonsense."""
+    """What a WAIT or WAITAOF asks for. Raises CommandFailed for nonsense."""
 
     __slots__ = ("files", "local", "others", "timeout_ms")
 
@@ -21,12 +21,12 @@ class Copies:
         self.files = len(argv[0]) > len(b"WAIT")
         """True for WAITAOF, which tells this node's disk from the others'."""
         if len(argv) != 3 + self.files:
-            raise Refused(wrong_arity(argv[0]))
+            raise CommandFailed(wrong_arity(argv[0]))
         self.local = take_integer(argv[1], _BAD_LOCAL) if self.files else 0
         if not 0 <= self.local <= 1:
-            raise Refused(_BAD_LOCAL)
+            raise CommandFailed(_BAD_LOCAL)
         self.others = take_count(argv[-2])
         if self.others > NODES_MAX:
-            raise Refused(NOT_POSITIVE)
+            raise CommandFailed(NOT_POSITIVE)
         self.timeout_ms = take_timeout_ms(argv[-1])
         """0 for ever."""

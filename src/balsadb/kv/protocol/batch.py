@@ -25,7 +25,7 @@ from typing import Any, Final
 import msgspec
 
 from balsadb.errors import UnknownFormat
-from balsadb.kv.protocol.batch_types import AskedBatch, Asker, Batch, SelectedBatch
+from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.features import ROBUST, TYPES, USERS
 
 FORMAT_VERSION: Final = ROBUST
@@ -40,16 +40,16 @@ ONCE: Final = b"ONCE"
 """Name of what runs one command exactly once in a session."""
 ONCE_EXEC: Final = b"ONCE.EXEC"
 """First word of the header of a transaction that runs exactly once in its session."""
-ASKED: Final = b"ACL.AS"
+RUN_AS: Final = b"ACL.AS"
 """First word of a read by a user other than `default`, or not in database 0: ACL.AS name born database
 command [argument ...]. In no log."""
-ASKED_WORDS: Final = 4
+RUN_AS_ARGUMENTS: Final = 4
 """How many words stand before the command then."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(Batch)
-_ASKED_DECODER: Final = msgspec.msgpack.Decoder(AskedBatch)
+_ASKED_DECODER: Final = msgspec.msgpack.Decoder(CallerBatch)
 _SELECTED_DECODER: Final = msgspec.msgpack.Decoder(SelectedBatch)
 _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
     PLAIN_VERSION: _DECODER,
@@ -70,7 +70,7 @@ def encode_batch(
     boot: int,
     sequence: int,
     commands: list[list[bytes]],
-    askers: Sequence[Asker] = (),
+    askers: Sequence[Caller] = (),
     level: int = 0,
 ) -> bytes:
     """Return the payload of a batch, for members that have agreed on a feature level."""

@@ -22,7 +22,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unkno
     """Argument vectors, transactions flattened."""
 
 
-class Asker(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
+class Caller(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
     """Whose commands some of a batch are."""
 
     start: int
@@ -34,21 +34,21 @@ class Asker(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unkno
     """Log index at which that user was made; 0 for `default`."""
 
 
-class SelectedAsker(Asker, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
+class SelectedCaller(Caller, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
     """The same, and in which database the commands begin."""
 
     database: int = 0
 
 
-class AskedBatch(Batch, frozen=True, array_like=True, gc=False):
+class CallerBatch(Batch, frozen=True, array_like=True, gc=False):
     """A batch in which not all commands are those of `default`."""
 
-    askers: list[Asker] = []
+    askers: list[Caller] = []
     """Ascending; all other commands are those of `default`."""
 
 
 class SelectedBatch(Batch, frozen=True, array_like=True, gc=False):
     """A batch that names the database of each asker."""
 
-    askers: list[SelectedAsker] = []
+    askers: list[SelectedCaller] = []
     """Ascending; all other commands are those of `default` in database 0."""

@@ -19,114 +19,116 @@ from balsadb.kv.protocol.limits import (
     USERS_BYTES_MAX,
     USERS_MAX,
 )
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 
 
-class Refused(Exception):
+class CommandFailed(Exception):
     """Raised by a handler that has changed nothing, instead of returning the refusal."""
 
-    def __init__(self, refusal: Refusal) -> None:
+    def __init__(self, refusal: ErrorReply) -> None:
         super().__init__(refusal.text)
         self.refusal = refusal
 
 
-WRONG_TYPE: Final = Refusal(b"WRONGTYPE Operation against a key holding the wrong kind of value")
-UNKNOWN_IN_SCRIPT: Final = Refusal(b"ERR Unknown Redis command called from script")
-WRONG_ARITY_IN_SCRIPT: Final = Refusal(b"ERR Wrong number of args calling Redis command from script")
-NOT_IN_SCRIPT: Final = Refusal(b"ERR This Redis command is not allowed from script")
-READ_ONLY_SCRIPT: Final = Refusal(b"ERR Write commands are not allowed from read-only scripts.")
-SYNTAX_ERROR: Final = Refusal(b"ERR syntax error")
-NOT_AN_INTEGER: Final = Refusal(b"ERR value is not an integer or out of range")
-OVERFLOW: Final = Refusal(b"ERR increment or decrement would overflow")
-DECREMENT_OVERFLOW: Final = Refusal(b"ERR decrement would overflow")
-VALUE_TOO_LONG: Final = Refusal(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-KEY_TOO_LONG: Final = Refusal(b"ERR key exceeds maximum allowed size of %d bytes" % KEY_BYTES_MAX)
-TOO_MUCH: Final = Refusal(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
-REPLY_TOO_LONG: Final = Refusal(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
-OVER_BUDGET: Final = Refusal(
+WRONG_TYPE: Final = ErrorReply(b"WRONGTYPE Operation against a key holding the wrong kind of value")
+UNKNOWN_IN_SCRIPT: Final = ErrorReply(b"ERR Unknown Redis command called from script")
+WRONG_ARITY_IN_SCRIPT: Final = ErrorReply(b"ERR Wrong number of args calling Redis command from script")
+NOT_IN_SCRIPT: Final = ErrorReply(b"ERR This Redis command is not allowed from script")
+READ_ONLY_SCRIPT: Final = ErrorReply(b"ERR Write commands are not allowed from read-only scripts.")
+SYNTAX_ERROR: Final = ErrorReply(b"ERR syntax error")
+NOT_AN_INTEGER: Final = ErrorReply(b"ERR value is not an integer or out of range")
+OVERFLOW: Final = ErrorReply(b"ERR increment or decrement would overflow")
+DECREMENT_OVERFLOW: Final = ErrorReply(b"ERR decrement would overflow")
+VALUE_TOO_LONG: Final = ErrorReply(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+KEY_TOO_LONG: Final = ErrorReply(b"ERR key exceeds maximum allowed size of %d bytes" % KEY_BYTES_MAX)
+TOO_MUCH: Final = ErrorReply(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
+REPLY_TOO_LONG: Final = ErrorReply(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
+OVER_BUDGET: Final = ErrorReply(
     b"TRYAGAIN one log entry can change no more, and others came first; nothing was done"
 )
 """Answered to a command and to all after it in its entry, once the entry's budget is used up (rule S5)."""
-SCRIPT_TOO_LARGE: Final = Refusal(
+SCRIPT_TOO_LARGE: Final = ErrorReply(
     b"ERR script ended because it would change more than %d bytes; nothing was done" % CHANGE_BYTES_MAX
 )
 """Answered to a script that no entry has room for, so that trying again is of no use."""
-TRANSACTION_TOO_LARGE: Final = Refusal(
+TRANSACTION_TOO_LARGE: Final = ErrorReply(
     b"EXECABORT Transaction discarded because it would change more than %d bytes." % CHANGE_BYTES_MAX
 )
 """Answered to an EXEC that no entry has room for, so that trying again is of no use."""
-NOT_IN_TRANSACTION: Final = Refusal(b"ERR Command not allowed inside a transaction")
-USES_NOT_COUNTED: Final = Refusal(
+NOT_IN_TRANSACTION: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
+USES_NOT_COUNTED: Final = ErrorReply(
     b"ERR An LFU maxmemory policy is not selected, access frequency not tracked. BalsaDB evicts no keys"
 )
-NOT_A_READ: Final = Refusal(b"ERR command changes data or belongs to one node and can't be read")
-NOT_LOGGED: Final = Refusal(b"ERR command belongs to one node and can't go through the log")
-BAD_TRANSACTION: Final = Refusal(b"ERR malformed transaction")
+NOT_A_READ: Final = ErrorReply(b"ERR command changes data or belongs to one node and can't be read")
+NOT_LOGGED: Final = ErrorReply(b"ERR command belongs to one node and can't go through the log")
+BAD_TRANSACTION: Final = ErrorReply(b"ERR malformed transaction")
 
-INVALID_CURSOR: Final = Refusal(b"ERR invalid cursor")
-PATTERN_TOO_LONG: Final = Refusal(b"ERR pattern exceeds maximum allowed size of %d bytes" % PATTERN_BYTES_MAX)
-NOT_A_FLOAT: Final = Refusal(b"ERR value is not a valid float")
-NO_SUCH_KEY: Final = Refusal(b"ERR no such key")
-SESSION_EXPIRED: Final = Refusal(
+INVALID_CURSOR: Final = ErrorReply(b"ERR invalid cursor")
+PATTERN_TOO_LONG: Final = ErrorReply(
+    b"ERR pattern exceeds maximum allowed size of %d bytes" % PATTERN_BYTES_MAX
+)
+NOT_A_FLOAT: Final = ErrorReply(b"ERR value is not a valid float")
+NO_SUCH_KEY: Final = ErrorReply(b"ERR no such key")
+SESSION_EXPIRED: Final = ErrorReply(
     b"SESSIONEXPIRED there is no such session, or no more; this request did nothing"
 )
-SEQUENCE_BELOW: Final = Refusal(
+SEQUENCE_BELOW: Final = ErrorReply(
     b"ERR the sequence number is below what the session has acknowledged; this request did nothing"
 )
-SEQUENCE_BEYOND: Final = Refusal(
+SEQUENCE_BEYOND: Final = ErrorReply(
     b"ERR the sequence number is %d or more above the session's lowest; nothing was done" % SESSION_WINDOW
 )
-SEQUENCE_REUSED: Final = Refusal(
+SEQUENCE_REUSED: Final = ErrorReply(
     b"ERR the sequence number was used for another command; this request did nothing"
 )
-REPLY_NOT_KEPT: Final = Refusal(
+REPLY_NOT_KEPT: Final = ErrorReply(
     b"DONE the command was done exactly once, and its reply was too large to be kept"
 )
-REPLY_WITHHELD: Final = Refusal(
+REPLY_WITHHELD: Final = ErrorReply(
     b"DONE the command was done exactly once, and its user has no right to the reply any more"
 )
 """These two say that something was done, though not by this request."""
-SESSION_OF_ANOTHER: Final = Refusal(b"ERR the session with this nonce belongs to another user")
-SESSION_LIVES: Final = Refusal(b"ERR the session belongs to another user, and lives on")
-SESSION_TABLE_FULL: Final = Refusal(b"TRYAGAIN there are too many sessions; none was opened")
-SESSIONS_TOO_LARGE: Final = Refusal(
+SESSION_OF_ANOTHER: Final = ErrorReply(b"ERR the session with this nonce belongs to another user")
+SESSION_LIVES: Final = ErrorReply(b"ERR the session belongs to another user, and lives on")
+SESSION_TABLE_FULL: Final = ErrorReply(b"TRYAGAIN there are too many sessions; none was opened")
+SESSIONS_TOO_LARGE: Final = ErrorReply(
     b"TRYAGAIN the sessions hold too many unacknowledged commands; nothing was done"
 )
-USER_SESSIONS_FULL: Final = Refusal(b"TRYAGAIN this user has too many sessions; none was opened")
-USER_SESSIONS_TOO_LARGE: Final = Refusal(
+USER_SESSIONS_FULL: Final = ErrorReply(b"TRYAGAIN this user has too many sessions; none was opened")
+USER_SESSIONS_TOO_LARGE: Final = ErrorReply(
     b"TRYAGAIN this user's sessions hold too many unacknowledged commands; nothing was done"
 )
-BAD_NONCE: Final = Refusal(b"ERR a session's nonce has 1 to %d bytes" % SESSION_NONCE_BYTES_MAX)
-BAD_TTL: Final = Refusal(
+BAD_NONCE: Final = ErrorReply(b"ERR a session's nonce has 1 to %d bytes" % SESSION_NONCE_BYTES_MAX)
+BAD_TTL: Final = ErrorReply(
     b"ERR a session's ttl is %d to %d milliseconds" % (SESSION_TTL_MS_MIN, SESSION_TTL_MS_MAX)
 )
-BAD_SEQUENCE: Final = Refusal(b"ERR sequence numbers and acknowledgements are integers from 1 on")
-NOT_ONCE: Final = Refusal(b"ERR Command not allowed inside ONCE")
-EXEC_WITHOUT_MULTI: Final = Refusal(b"ERR EXEC without MULTI")
+BAD_SEQUENCE: Final = ErrorReply(b"ERR sequence numbers and acknowledgements are integers from 1 on")
+NOT_ONCE: Final = ErrorReply(b"ERR Command not allowed inside ONCE")
+EXEC_WITHOUT_MULTI: Final = ErrorReply(b"ERR EXEC without MULTI")
 
-NO_KEY_PERMISSION: Final = Refusal(b"NOPERM No permissions to access a key")
-NO_CHANNEL_PERMISSION: Final = Refusal(b"NOPERM No permissions to access a channel")
-USER_GONE: Final = Refusal(b"NOPERM the user was deleted or switched off; this request did nothing")
-DEFAULT_USER: Final = Refusal(
+NO_KEY_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a key")
+NO_CHANNEL_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a channel")
+USER_GONE: Final = ErrorReply(b"NOPERM the user was deleted or switched off; this request did nothing")
+DEFAULT_USER: Final = ErrorReply(
     b"ERR The 'default' user may do everything and can't be changed; its password is that of --password-file"
 )
-BAD_USER_NAME: Final = Refusal(
+BAD_USER_NAME: Final = ErrorReply(
     b"ERR Usernames can't contain spaces or null characters; they are 1 to %d visible ASCII characters"
     % USER_NAME_BYTES_MAX
 )
-PASSWORD_AS_NAME: Final = Refusal(
+PASSWORD_AS_NAME: Final = ErrorReply(
     b"ERR ACL SETUSER takes the user's name first, and this looks like a password; nothing was done"
 )
-TOO_MANY_USERS: Final = Refusal(b"ERR there are %d users, and no more are possible" % USERS_MAX)
-USERS_TOO_LARGE: Final = Refusal(
+TOO_MANY_USERS: Final = ErrorReply(b"ERR there are %d users, and no more are possible" % USERS_MAX)
+USERS_TOO_LARGE: Final = ErrorReply(
     b"ERR all users together would take more than %d bytes; nothing was changed" % USERS_BYTES_MAX
 )
-OTHER_SALT: Final = Refusal(b"TRYAGAIN the users were changed at the same time; nothing was done")
+OTHER_SALT: Final = ErrorReply(b"TRYAGAIN the users were changed at the same time; nothing was done")
 
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
-def unknown_command(argv: list[bytes]) -> Refusal:
+def unknown_command(argv: list[bytes]) -> ErrorReply:
     """Refuse a name that the table lacks, repeating at most 128 bytes of the name and of the arguments."""
     shown = b""
     for word in argv[1:]:
@@ -136,28 +138,28 @@ def unknown_command(argv: list[bytes]) -> Refusal:
     name = _text(argv[0], SHOWN_BYTES_MAX) if argv else b""
     # No text of a client may end its line early and so forge another reply (bad input 23).
     text = b"ERR unknown command '%b', with args beginning with: %b" % (name, shown)
-    return Refusal(text.translate(_LINE_ENDS))
+    return ErrorReply(text.translate(_LINE_ENDS))
 
 
-def wrong_arity(name: bytes) -> Refusal:
+def wrong_arity(name: bytes) -> ErrorReply:
     """Refuse a wrong number of arguments; a subcommand is named as `client|id`."""
-    return Refusal(b"ERR wrong number of arguments for '%b' command" % name.lower())
+    return ErrorReply(b"ERR wrong number of arguments for '%b' command" % name.lower())
 
 
-def no_permission(user: bytes, name: bytes) -> Refusal:
+def no_permission(user: bytes, name: bytes) -> ErrorReply:
     """Refuse a command that a user has no right to; a subcommand is named as `CONFIG|GET`."""
-    return Refusal(b"NOPERM User %b has no permissions to run the '%b' command" % (user, name.lower()))
+    return ErrorReply(b"NOPERM User %b has no permissions to run the '%b' command" % (user, name.lower()))
 
 
-def bad_modifier(modifier: bytes, problem: bytes) -> Refusal:
+def bad_modifier(modifier: bytes, problem: bytes) -> ErrorReply:
     """Refuse an ACL SETUSER because of one of its words."""
     text = b"ERR Error in ACL SETUSER modifier '%b': %b" % (_text(modifier, SHOWN_BYTES_MAX), problem)
-    return Refusal(text.translate(_LINE_ENDS))
+    return ErrorReply(text.translate(_LINE_ENDS))
 
 
-def invalid_expire_time(command: bytes) -> Refusal:
+def invalid_expire_time(command: bytes) -> ErrorReply:
     """Refuse a time at which nothing can expire; the command is named in lower case."""
-    return Refusal(b"ERR invalid expire time in '%b' command" % command)
+    return ErrorReply(b"ERR invalid expire time in '%b' command" % command)
 
 
 def shown(word: bytes) -> bytes:
@@ -165,10 +167,10 @@ def shown(word: bytes) -> bytes:
     return _text(word, SHOWN_BYTES_MAX).translate(_LINE_ENDS)
 
 
-def unknown_subcommand(family: bytes, name: bytes) -> Refusal:
+def unknown_subcommand(family: bytes, name: bytes) -> ErrorReply:
     """Refuse a subcommand that a family lacks."""
     text = b"ERR unknown subcommand '%b'. Try %b HELP." % (_text(name, SHOWN_BYTES_MAX), family)
-    return Refusal(text.translate(_LINE_ENDS))
+    return ErrorReply(text.translate(_LINE_ENDS))
 
 
 def _text(word: bytes, size: int) -> bytes:
@@ -178,20 +180,20 @@ def _text(word: bytes, size: int) -> bytes:
 
 # ------------------------------------------------- commands that raise (rule S9)
 
-READ_FAILED: Final = Refusal(b"ERR internal error: the command failed; the server's log has the traceback")
+READ_FAILED: Final = ErrorReply(b"ERR internal error: the command failed; the server's log has the traceback")
 
 
-def undone(index: int) -> Refusal:
+def undone(index: int) -> ErrorReply:
     """Return the reply to a command that has raised on every node."""
-    return Refusal(
+    return ErrorReply(
         b"ERR internal error: the command failed and was undone (log entry %d); the server's log has the "
         b"traceback" % index
     )
 
 
-def skipped(index: int) -> Refusal:
+def skipped(index: int) -> ErrorReply:
     """Return the reply to a command whose whole entry is skipped."""
-    return Refusal(
+    return ErrorReply(
         b"ERR internal error: log entry %d can't be applied and was skipped; nothing was done" % index
     )
 
@@ -199,8 +201,8 @@ def skipped(index: int) -> Refusal:
 def check_items(count: int, command: bytes, instead: bytes) -> None:
     """Refuse to look at more items than one command may, and name what to use instead."""
     if count > ITEMS_MAX:
-        raise Refused(
-            Refusal(
+        raise CommandFailed(
+            ErrorReply(
                 b"ERR %b would have to look at more than %d elements; use %b" % (command, ITEMS_MAX, instead)
             )
         )

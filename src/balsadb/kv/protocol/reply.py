@@ -32,7 +32,7 @@ class Status(msgspec.Struct, frozen=True, gc=False):
     """One line, without its end."""
 
 
-class Refusal(msgspec.Struct, frozen=True, gc=False):
+class ErrorReply(msgspec.Struct, frozen=True, gc=False):
     """A deterministic error reply: the command changed nothing."""
 
     text: bytes
@@ -43,7 +43,7 @@ class NullArray(msgspec.Struct, frozen=True, gc=False):
     """The absent array. RESP2 tells it from the absent string, which is None; RESP3 does not."""
 
 
-class Receipt(msgspec.Struct, frozen=True):
+class PublishCount(msgspec.Struct, frozen=True):
     """How many clients have got a message: a number that only the node knows which answers."""
 
     message: Publication
@@ -55,7 +55,7 @@ class Push(msgspec.Struct, frozen=True):
     items: list[Reply]
 
 
-class Several(msgspec.Struct, frozen=True):
+class MultiReply(msgspec.Struct, frozen=True):
     """More than one reply to one command, as SUBSCRIBE gives them. Nothing of it is ever in the log."""
 
     replies: list[Reply]
@@ -75,13 +75,13 @@ class Blocked(msgspec.Struct, frozen=True):
     """What to run the next time; None for the same."""
 
 
-class Mapping(msgspec.Struct, frozen=True):
+class MapReply(msgspec.Struct, frozen=True):
     """Keys with values, in the order in which they are sent. RESP2 writes a flat array."""
 
     pairs: list[tuple[Reply, Reply]]
 
 
-class Distinct(msgspec.Struct, frozen=True):
+class SetReply(msgspec.Struct, frozen=True):
     """Values among which none is there twice: a set in RESP3, a list in RESP2."""
 
     items: list[Reply]
@@ -95,13 +95,13 @@ class Pairs(msgspec.Struct, frozen=True):
     pairs: list[tuple[Reply, Reply]]
 
 
-class Keyed(msgspec.Struct, frozen=True):
+class KeyedReply(msgspec.Struct, frozen=True):
     """What belongs to keys. RESP2 writes an array of pairs, RESP3 a map."""
 
     pairs: list[tuple[Reply, Reply]]
 
 
-class Text(msgspec.Struct, frozen=True, gc=False):
+class Verbatim(msgspec.Struct, frozen=True, gc=False):
     """Lines that people read: a verbatim string in RESP3, so that tools print it as it is."""
 
     text: bytes
@@ -114,15 +114,15 @@ Reply: TypeAlias = (
     | bool
     | Status
     | Blocked
-    | Receipt
+    | PublishCount
     | Push
-    | Several
-    | Refusal
-    | Mapping
-    | Distinct
+    | MultiReply
+    | ErrorReply
+    | MapReply
+    | SetReply
     | Pairs
-    | Keyed
-    | Text
+    | KeyedReply
+    | Verbatim
     | NullArray
     | list["Reply"]
     | None
@@ -141,26 +141,26 @@ _LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED = ran
 def encode_reply(reply: Reply) -> Any:
     """Return a reply as msgpack can write it: itself, or a list that begins with what it is.
 
-    Nothing whose reply is kept answers with a `Text`; it would come back as in RESP2.
+    Nothing whose reply is kept answers with a `Verbatim`; it would come back as in RESP2.
     """
     match reply:
-        case Receipt():
+        case PublishCount():
             return 0  # the same on all nodes
-        case Text():
+        case Verbatim():
             return reply.text
-        case Distinct():
+        case SetReply():
             return [_DISTINCT, *map(encode_reply, reply.items)]
         case Status():
             return [_STATUS, reply.text]
-        case Refusal():
+        case ErrorReply():
             return [_REFUSAL, reply.text]
         case list():
             return [_LIST, *map(encode_reply, reply)]
         case NullArray():
             return [_NULL_ARRAY]
-        case Mapping():
+        case MapReply():
             return [_MAPPING, *(encode_reply(item) for pair in reply.pairs for item in pair)]
-        case Keyed():
+        case KeyedReply():
             return [_KEYED, *(encode_reply(item) for pair in reply.pairs for item in pair)]
         case Pairs():
             return [_PAIRS, *(encode_reply(item) for pair in reply.pairs for item in pair)]
@@ -180,15 +180,15 @@ def decode_reply(data: Any) -> Reply:
         case 1:
             return Status(data[1])
         case 2:
-            return Refusal(data[1])
+            return ErrorReply(data[1])
         case 3:
             return NullArray()
         case 4 | 6 | 7:
             items = [decode_reply(item) for item in data[1:]]
             pairs = list(zip(items[::2], items[1::2], strict=True))
             if data[0] == _MAPPING:
-                return Mapping(pairs)
-            return Pairs(pairs) if data[0] == _PAIRS else Keyed(pairs)
+                return MapReply(pairs)
+            return Pairs(pairs) if data[0] == _PAIRS else KeyedReply(pairs)
         case 5:
-            return Distinct([decode_reply(item) for item in data[1:]])
+            return SetReply([decode_reply(item) for item in data[1:]])
     raise ValueError(f"{data[0]!r} is no kind of reply")

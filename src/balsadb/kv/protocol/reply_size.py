@@ -6,18 +6,18 @@ from typing import Final, assert_never
 
 from balsadb.kv.protocol.reply import (
     Blocked,
-    Distinct,
-    Keyed,
-    Mapping,
+    ErrorReply,
+    KeyedReply,
+    MapReply,
+    MultiReply,
     NullArray,
     Pairs,
+    PublishCount,
     Push,
-    Receipt,
-    Refusal,
     Reply,
-    Several,
+    SetReply,
     Status,
-    Text,
+    Verbatim,
 )
 
 ITEM_BYTES: Final = 16
@@ -59,16 +59,16 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None) -> int:
                 if seen is None and type(item) is bytes
                 else _walk(item, item_bytes, seen)
             )
-    elif isinstance(reply, (Status, Refusal, Text)):
+    elif isinstance(reply, (Status, ErrorReply, Verbatim)):
         return _walk(reply.text, item_bytes, seen) if item_bytes else 0
-    elif isinstance(reply, (Mapping, Pairs, Keyed)):
+    elif isinstance(reply, (MapReply, Pairs, KeyedReply)):
         for key, value in reply.pairs:
             size += _walk(key, item_bytes, seen) + _walk(value, item_bytes, seen)
-    elif isinstance(reply, (Distinct, Push)):
+    elif isinstance(reply, (SetReply, Push)):
         return _walk(reply.items, item_bytes, seen)
-    elif isinstance(reply, Several):
+    elif isinstance(reply, MultiReply):
         return _walk(reply.replies, item_bytes, seen)
-    elif isinstance(reply, Receipt):
+    elif isinstance(reply, PublishCount):
         if seen is not None:  # a client gets a number, but until then the message stays
             size += _walk([reply.message.channel, reply.message.content], 0, seen)
     elif not isinstance(reply, (NullArray, Blocked)):  # nothing keeps the latter as a reply

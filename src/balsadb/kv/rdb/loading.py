@@ -37,7 +37,7 @@ NOBODY: Final = b""
 
 
 def load_payload(payload: bytes, level: int) -> Content:
-    """Return the value that RESTORE makes of a payload. Raises Refused or BadPayloadError."""
+    """Return the value that RESTORE makes of a payload. Raises CommandFailed or BadPayloadError."""
     body = unseal(payload, level)
     kind = body[0] if body else 0
     if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
@@ -46,7 +46,7 @@ def load_payload(payload: bytes, level: int) -> Content:
 
 
 def load_whole(payload: bytes) -> Content:
-    """Return the value of a payload, however large it is. Raises Refused or BadPayloadError."""
+    """Return the value of a payload, however large it is. Raises CommandFailed or BadPayloadError."""
     return read(Reader(unseal(payload), UNLIMITED, UNLIMITED))
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST, ROBUST
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 
 VERSION_MAX: Final = 14
@@ -15,7 +15,7 @@ VALKEY_VERSION: Final = 80
 """That of Valkey 9.0 and 9.1. Up to version 11 Valkey writes what Redis does."""
 _VERSION_MAX_BEFORE_ROBUST: Final = 12
 _FOOTER_BYTES: Final = 10
-_BAD_PAYLOAD: Final = Refusal(b"ERR DUMP payload version or checksum are wrong")
+_BAD_PAYLOAD: Final = ErrorReply(b"ERR DUMP payload version or checksum are wrong")
 
 
 def seal(body: bytes, version: int) -> bytes:
@@ -37,11 +37,11 @@ def is_known(version: int, level: int = NEWEST) -> bool:
 
 
 def unseal(payload: bytes, level: int = NEWEST) -> bytes:
-    """Return what a payload holds. Raises Refused when it is damaged or of a later version."""
+    """Return what a payload holds. Raises CommandFailed when it is damaged or of a later version."""
     if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
-        raise Refused(_BAD_PAYLOAD)
+        raise CommandFailed(_BAD_PAYLOAD)
     if checksum(payload[:-8]) != int.from_bytes(payload[-8:], "little"):
-        raise Refused(_BAD_PAYLOAD)
+        raise CommandFailed(_BAD_PAYLOAD)
     return payload[:-_FOOTER_BYTES]
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from balsadb.kv.state.side_effects import Observed
+from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import generation_of, key_of
 from balsadb.kv.store.pages import Collection, Value
@@ -43,7 +43,7 @@ class Change:
         return self.key is None or (self.generation == generation and self.key.startswith(prefix))
 
 
-class History:
+class ChangeFeed:
     """Changes by the log index of their entry."""
 
     __slots__ = ("_bytes", "_changes", "_dropped", "_indexes", "_sizes", "began", "bytes_max", "oldest")
@@ -69,9 +69,9 @@ class History:
         """Tell whether all changes behind an index are known."""
         return index >= self.oldest
 
-    def add(self, index: int, observed: Observed, records: Records) -> list[Change]:
+    def add(self, index: int, observed: SideEffects, records: Records) -> list[Change]:
         """Take what the newest entry has changed, and return it."""
-        changes = [Change(0, None, None)] if observed.uprooted else []
+        changes = [Change(0, None, None)] if observed.database_replaced else []
         size = 0
         for name in observed.changes:
             value = _shown(records.value(name))

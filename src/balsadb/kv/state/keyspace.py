@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Final
 
 import google_crc32c
 
-from balsadb.kv.protocol.errors import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, Refused
+from balsadb.kv.protocol.errors import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed
 from balsadb.kv.protocol.event_classes import FOLLOWED, KEYEVENT, KEYSPACE
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
-from balsadb.kv.protocol.reply import Blocked, Publication, Refusal, Reply
-from balsadb.kv.state.change_feed import History
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
+from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
-from balsadb.kv.state.rng import Chance
+from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import Observed
+from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import RecordSpace
@@ -84,11 +84,11 @@ class Keyspace(RecordSpace):
         "users",
     )
 
-    history: History
+    history: ChangeFeed
     """What the newest entries have done. Given from outside; a transaction has none."""
     users: UsersView
     """The rights of users. Given from outside, as `inside` is."""
-    inside: Callable[[Keyspace, list[bytes], Refusal], Reply]
+    inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply]
     """Runs a command within another one, or answers the refusal when it must not stand there. Given from
     outside, because only the module that runs commands knows the table of all of them."""
 
@@ -98,7 +98,7 @@ class Keyspace(RecordSpace):
         super().__init__(records)
         self._inner: Keyspace | None = None
         """In which its transactions run, one after the other."""
-        self.observed = Observed()
+        self.observed = SideEffects()
         self.scripts = Scripts()
         self.libraries = Libraries()
         self.scripting = 0
@@ -215,14 +215,14 @@ class Keyspace(RecordSpace):
         return None if cell is None else header_of(cell.record())
 
     def string(self, key: bytes) -> StringRecord | None:
-        """Return the record of a string, or None. Raises Refused when the key holds something else."""
+        """Return the record of a string, or None. Raises CommandFailed when the key holds something else."""
         record = self.get(key)
         if record is not None and type(record[0]) is not bytes:
-            raise Refused(WRONG_TYPE)
+            raise CommandFailed(WRONG_TYPE)
         return record  # type: ignore[return-value]  # mypy does not narrow a tuple by its item
 
     def value(self, key: bytes) -> bytes | None:
-        """Return the value of a string, or None. Raises Refused when the key holds something else."""
+        """Return the value of a string, or None. Raises CommandFailed when the key holds something else."""
         if not self._overdue and not self._prefix and key < FIRST_OTHER:
             value = self.records.value(key)
             self.observed.count(value is not None)
@@ -231,14 +231,14 @@ class Keyspace(RecordSpace):
             value = None if record is None else record[0]
         if value is None or isinstance(value, bytes):
             return value
-        raise Refused(WRONG_TYPE)
+        raise CommandFailed(WRONG_TYPE)
 
     def version(self, key: bytes) -> bytes:
         """Return what WATCH compares: the revision of a key's last change, or 0 when there is no key."""
         record = self.header(key)
         return b"0" if record is None else b"%d:%d" % (record[1], record[2])
 
-    def write(self, key: bytes, value: bytes) -> Refusal | None:
+    def write(self, key: bytes, value: bytes) -> ErrorReply | None:
         """Set a key to a string that does not expire, or return why not."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
@@ -266,7 +266,7 @@ class Keyspace(RecordSpace):
             self._set(self.name(key), value, 0)
         return None
 
-    def write_all(self, values: Mapping[bytes, bytes]) -> Refusal | None:
+    def write_all(self, values: Mapping[bytes, bytes]) -> ErrorReply | None:
         """Set several keys, or none of them and return why."""
         spent = self.spent
         for key, value in values.items():
@@ -310,7 +310,7 @@ class Keyspace(RecordSpace):
             self.records.drop([pages_of(self.generation, value.birth)], value.pages)
             self.count_pages(-value.pages)
 
-    def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> Refusal | None:
+    def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
         """Set a key that expires at a deadline, or never with 0; or return why not.
 
         `former` is what `get` or `header` has found. With a deadline that has passed the key is gone at once.
@@ -357,13 +357,13 @@ class Keyspace(RecordSpace):
             if deadline_ms:
                 self.records.hint(make_hint(deadline_ms, name), True)
 
-    def update(self, key: bytes, value: bytes, former: Record | None) -> Refusal | None:
+    def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
         """Set a key whose deadline, if it has one, stays; or return why not."""
         if former is None or len(former) == 3:
             return self.write(key, value)
         return self.replace(key, value, former[3], former)
 
-    def remove_all(self, former: dict[bytes, Record]) -> Refusal | None:
+    def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Remove keys with what `get` or `header` has found, or none of them and return why."""
         spent = self.spent + sum(len(key) for key in former)
         if spent > CHANGE_BYTES_MAX:
@@ -373,7 +373,7 @@ class Keyspace(RecordSpace):
             self.remove(self.name(key), record)
         return None
 
-    def rename(self, key: bytes, to: bytes, record: Record) -> Refusal | None:
+    def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
         """Let a key have another name, with its deadline; or return why not. What had that name is gone."""
         size = self.rewritten_bytes(record[0])
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
@@ -400,10 +400,10 @@ class Keyspace(RecordSpace):
     # -------------------------------------------------------------- collections
 
     def spend(self, size: int) -> None:
-        """Take room in the entry for a change of `size` bytes; raises Refused when there is none (rule
+        """Take room in the entry for a change of `size` bytes; raises CommandFailed when there is none (rule
         S5)."""
         if self.spent + size > CHANGE_BYTES_MAX:
-            raise Refused(OVER_BUDGET)
+            raise CommandFailed(OVER_BUDGET)
         self.spent += size
 
     def rewritten_bytes(self, value: Value) -> int:
@@ -414,12 +414,12 @@ class Keyspace(RecordSpace):
     def check_room(self, key: bytes, size: int) -> None:
         """Raise Refused unless a key and `size` bytes can be written. For commands that change two keys."""
         if len(key) > KEY_BYTES_MAX:
-            raise Refused(KEY_TOO_LONG)
+            raise CommandFailed(KEY_TOO_LONG)
         if self.spent + size > CHANGE_BYTES_MAX:
-            raise Refused(OVER_BUDGET)
+            raise CommandFailed(OVER_BUDGET)
 
     def collection(self, key: bytes, kind: int) -> Collection | None:
-        """Return the collection of a key to be read, or None. Raises Refused when the key holds something
+        """Return the collection of a key to be read, or None. Raises CommandFailed when the key holds something
         else."""
         if not self._overdue:
             value = self.records.value(self.name(key))
@@ -429,18 +429,18 @@ class Keyspace(RecordSpace):
             value = None if record is None else record[0]
         if value is None or (isinstance(value, Collection) and value.kind == kind):
             return value
-        raise Refused(WRONG_TYPE)
+        raise CommandFailed(WRONG_TYPE)
 
     def own(self, key: bytes, kind: int, trees: int = 1) -> Collection:
         """Return the collection of a key to be changed, or a new one.
 
-        Nothing may refuse the command any more; `settle` must follow. Raises Refused for a wrong key.
+        Nothing may refuse the command any more; `settle` must follow. Raises CommandFailed for a wrong key.
         """
         name = self.name(key)
         found = self.collection(key, kind)
         if found is None:
             if len(key) > KEY_BYTES_MAX:
-                raise Refused(KEY_TOO_LONG)
+                raise CommandFailed(KEY_TOO_LONG)
             roots: list[Node] = [empty_leaf() for _ in range(trees)]
             self._set(name, Collection(kind, roots), 0)
         elif found.size > LONG_ROOT_BYTES:
@@ -499,9 +499,9 @@ class Keyspace(RecordSpace):
         """Return the reply of a command that has found nothing and may wait."""
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
 
-    def chance(self) -> Chance:
+    def chance(self) -> Rng:
         """Return a generator for the command under way: the same on all replicas, if it is in the log."""
-        return Chance(self.index, self.position, self.luck)
+        return Rng(self.index, self.position, self.luck)
 
     # ---------------------------------------------------------------- databases
 
@@ -510,7 +510,7 @@ class Keyspace(RecordSpace):
         self.records.clear()
         self.effects.append("clear")
         self.databases.clear()
-        self.observed.uprooted = True
+        self.observed.database_replaced = True
         self.select(self.database)
 
     def clear_database(self) -> None:
@@ -521,7 +521,7 @@ class Keyspace(RecordSpace):
             return
         ranges, count = self.databases.drop(self.database, len(self.records))
         self.records.drop(ranges, count)
-        self.observed.uprooted = True
+        self.observed.database_replaced = True
         self.select(self.database)
 
     # ------------------------------------------------------------------- events

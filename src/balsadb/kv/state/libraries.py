@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX, LIBRARIES_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.lua import Kept, Library
 from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
 
 _FUNCTION_BYTES: Final = 32
 """What a function takes besides its name and description."""
-LIBRARIES_FULL: Final = Refusal(
+LIBRARIES_FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
     % (LIBRARIES_MAX, LIBRARIES_BYTES_MAX)
 )
@@ -50,18 +50,18 @@ class Libraries:
         return next(found for name, found in library.functions.items() if name.lower() == function)
 
     def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
-        """Return the name of a new library, and all with it. Raises Refused or LuaSyntaxError."""
+        """Return the name of a new library, and all with it. Raises CommandFailed or LuaSyntaxError."""
         name, _ = split_library(source)
         if not replace and name in self:
-            raise Refused(Refusal(b"ERR Library '%b' already exists" % name))
+            raise CommandFailed(ErrorReply(b"ERR Library '%b' already exists" % name))
         return name, self.join([Library(source, is_legacy)], replace=True)
 
     def join(self, new: Sequence[Library], replace: bool) -> Libraries:
-        """Return all libraries and new ones, which may `replace` those of their names. Raises Refused."""
+        """Return all libraries and new ones, which may `replace` those of their names. Raises CommandFailed."""
         known = set() if replace else {one.name for one in self.kept}
         for library in new:
             if library.kept.name in known:
-                raise Refused(Refusal(b"ERR Library %b already exists" % library.kept.name))
+                raise CommandFailed(ErrorReply(b"ERR Library %b already exists" % library.kept.name))
             known.add(library.kept.name)
         names = {library.kept.name for library in new}
         stay = [one for one in self.kept if one.name not in names]
@@ -69,11 +69,11 @@ class Libraries:
         for library in new:
             for name in library.functions:
                 if name.lower() in taken:
-                    raise Refused(Refusal(b"ERR Function %b already exists" % name))
+                    raise CommandFailed(ErrorReply(b"ERR Function %b already exists" % name))
                 taken.add(name.lower())
         kept = (*stay, *(library.kept for library in new))
         if len(kept) > LIBRARIES_MAX or sum(map(_size, kept)) > LIBRARIES_BYTES_MAX:
-            raise Refused(LIBRARIES_FULL)
+            raise CommandFailed(LIBRARIES_FULL)
         return Libraries(kept, {**self._read, **{library.kept.source: library for library in new}})
 
     def without(self, name: bytes) -> Libraries:

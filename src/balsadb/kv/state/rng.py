@@ -8,7 +8,7 @@ _MASK: Final = 2**64 - 1
 _STEP: Final = 0x9E3779B97F4A7C15
 
 
-class Chance:
+class Rng:
     """The generator "SplitMix64" (Steele, Lea, Flood, 2014)."""
 
     __slots__ = ("_state",)

@@ -10,16 +10,16 @@ from __future__ import annotations
 from hashlib import sha1
 from typing import Final
 
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import SCRIPTS_BYTES_MAX, SCRIPTS_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.lua.script import Script
 
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
 """Of `redis.log`: how many lines of an entry are kept, and how much of each."""
-_FULL: Final = Refusal(
+_FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, SCRIPTS_BYTES_MAX)
 )
@@ -91,7 +91,7 @@ class Scripts:
         return script
 
     def add(self, source: bytes, loaded: bool) -> Script:
-        """Take a script, which must be one. Raises LuaSyntaxError, or Refused when there is no room."""
+        """Take a script, which must be one. Raises LuaSyntaxError, or CommandFailed when there is no room."""
         script = self.read(source)
         sha = script.sha
         former = self._sources.get(sha)
@@ -107,7 +107,7 @@ class Scripts:
         while len(self._sources) >= SCRIPTS_MAX or self._size + size > SCRIPTS_BYTES_MAX:
             oldest = next((sha for sha, (_, stays) in self._sources.items() if not stays), None)
             if oldest is None:
-                raise Refused(_FULL)
+                raise CommandFailed(_FULL)
             self._size -= len(self._sources.pop(oldest)[0])
             self._compiled.pop(oldest, None)
 

@@ -21,7 +21,7 @@ from balsadb.util.compiled import mypyc_attr
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-ONCE_WORDS: Final = 4
+ONCE_ARGUMENTS: Final = 4
 """Words before the command itself: ONCE, id, sequence and ack."""
 ENTRIES_MAX: Final = 16
 """Entries that are kept for their notes, beside the newest."""
@@ -60,7 +60,7 @@ class Source:
             batch = decode_batch(self.payload)
             assert batch is not None, "it ran"
             commands = self._commands = batch.commands
-        return commands[position][ONCE_WORDS:]
+        return commands[position][ONCE_ARGUMENTS:]
 
 
 @mypyc_attr(acyclic=True)  # there may be a million, and Python would look for garbage among them

@@ -46,7 +46,7 @@ from balsadb.kv.protocol.limits import (
     SESSIONS_BYTES_MAX,
     SESSIONS_MAX,
 )
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, decode_reply, encode_reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, decode_reply, encode_reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, Newest, NotKept
 from balsadb.kv.state.session_types import StoredSession
@@ -219,7 +219,7 @@ class Sessions:
 
     # --------------------------------------------------------------- commands
 
-    def open(self, nonce: bytes, ttl_ms: int, revision: _Revision) -> bytes | Refusal:
+    def open(self, nonce: bytes, ttl_ms: int, revision: _Revision) -> bytes | ErrorReply:
         """Return the id of the living session with this nonce, or of a new one (rule S1)."""
         session = self._by_nonce.get(nonce)
         if session is not None and self._end_ms(session) > self._now_ms:
@@ -243,7 +243,7 @@ class Sessions:
         self._quiet_until_ms = min(self._quiet_until_ms, self._end_ms(session))
         return session.id
 
-    def keep_alive(self, id: bytes, revision: _Revision) -> Refusal | None:
+    def keep_alive(self, id: bytes, revision: _Revision) -> ErrorReply | None:
         """Note a sign of life, or return why not."""
         session = self._living(id)
         if session is None:
@@ -251,7 +251,7 @@ class Sessions:
         self._hear(session, revision)
         return None
 
-    def close(self, id: bytes) -> Refusal | None:
+    def close(self, id: bytes) -> ErrorReply | None:
         """End a session, or return why it lives on; nothing when there is none."""
         session = self._by_id.get(id)
         if session is not None and (session.owner == self.asker or (self.by_user and not self.asker)):
@@ -283,7 +283,7 @@ class Sessions:
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
-        return Mapping(
+        return MapReply(
             [
                 (b"id", session.id),
                 (b"ttl-ms", session.ttl_ms),

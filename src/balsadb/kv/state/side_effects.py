@@ -60,12 +60,13 @@ class Stopwatch:
             self.slow.append((argv, took_ns))
 
 
-class Observed:
+class SideEffects:
     """Collected while entries are applied, and taken by the replica."""
 
     __slots__ = (
         "awaited",
         "changes",
+        "database_replaced",
         "every",
         "expired",
         "failed_reads",
@@ -77,7 +78,6 @@ class Observed:
         "reads",
         "stopwatch",
         "tracking",
-        "uprooted",
     )
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ class Observed:
         """What has happened to the keys of which clients want to hear, in the order of the first changes."""
         self.reads: list[tuple[int, bytes]] = []
         """Keys that scripts have read while `tracking`, each with the position of the script's command."""
-        self.uprooted = False
+        self.database_replaced = False
         """True when a whole database was emptied or exchanged: no name need mean the same key as before."""
         self.messages: list[Publication] = []
         """What was published."""
@@ -106,7 +106,7 @@ class Observed:
         self.stopwatch: Stopwatch | None = None
         """Times the commands; None: their time does not matter. A transaction has no own one."""
 
-    def follow(self, outer: Observed) -> None:
+    def follow(self, outer: SideEffects) -> None:
         """Collect for a transaction what another one would."""
         self.awaited = outer.awaited
         self.want(outer.tracking, outer.following)
@@ -114,7 +114,7 @@ class Observed:
     def discard(self) -> None:
         """Forget what a transaction has collected."""
         self.changes.clear()
-        self.uprooted = False
+        self.database_replaced = False
         if self.reads or self.messages:
             self.reads, self.messages = [], []
 
@@ -142,12 +142,12 @@ class Observed:
         for name in self.changes:
             self.changes[name] = UNOWNED, UNOWNED
 
-    def take(self, inner: Observed) -> None:
+    def take(self, inner: SideEffects) -> None:
         """Take what a transaction has collected that was committed."""
         if len(inner.changes) > 0:
             for name, (first, last) in inner.changes.items():
                 self.changes[name] = self.changes.get(name, (first, last))[0], last
-        self.uprooted |= inner.uprooted
+        self.database_replaced |= inner.database_replaced
         if inner.reads or inner.messages:
             self.reads += inner.reads
             self.messages += inner.messages

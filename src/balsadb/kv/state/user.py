@@ -11,7 +11,7 @@ from typing import Protocol
 
 import msgspec
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
@@ -49,7 +49,7 @@ class AccountView(Protocol):
         """Tell whether the user may read whatever key there is."""
         ...
 
-    def refuse(self, argv: Sequence[bytes]) -> Refusal | None:
+    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
         """Return why the user may not run a command, or None."""
         ...
 
@@ -69,6 +69,6 @@ class UsersView(Protocol):
 
     def change(
         self, name: bytes, modifiers: Sequence[bytes], salt: bytes, index: int, level: int
-    ) -> Refusal | None: ...
+    ) -> ErrorReply | None: ...
 
-    def remove(self, names: Sequence[bytes]) -> int | Refusal: ...
+    def remove(self, names: Sequence[bytes]) -> int | ErrorReply: ...

@@ -36,15 +36,15 @@ import msgspec
 from balsadb.errors import InvariantError
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
-from balsadb.kv.store.checkpoint import SLICE_KEYS, Base, Checkpoint
-from balsadb.kv.store.existence_filter import Presence
-from balsadb.kv.store.expiry_index import Deadlines
+from balsadb.kv.store.checkpoint import SLICE_KEYS, Backend, Checkpoint
+from balsadb.kv.store.existence_filter import ExistenceFilter
+from balsadb.kv.store.expiry_index import ExpiryIndex
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, Headers, is_header
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range
-from balsadb.kv.store.lazy_free import Discarded
+from balsadb.kv.store.lazy_free import LazyFree
 from balsadb.kv.store.merge import merged, outside
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.records import Record, deadline_of
 
@@ -87,17 +87,19 @@ _PART_SHIFT: Final = 24
 """A dict finds its places by the lower bits of a hash; those above choose the part."""
 
 
-class DeltaStore(Records):
+class CachedStore(Records):
     """All keys, with what changed since the newest written checkpoint in memory."""
 
-    def __init__(self, base: Base, keys: int, cache_bytes_max: int, presence: Presence | None = None) -> None:
+    def __init__(
+        self, base: Backend, keys: int, cache_bytes_max: int, presence: ExistenceFilter | None = None
+    ) -> None:
         """Begin with `keys` keys on disk. `cache_bytes_max` bounds what is kept in memory without need.
 
         `presence` may know keys that are on disk and not in memory; by default a few of them.
         """
         self._cache_bytes_max = cache_bytes_max
         self._patched_share = max(1, min(PATCHED_SHARE_MAX, cache_bytes_max // PATCHED_SHARE_BYTES))
-        self._present = presence or Presence(int(cache_bytes_max * PRESENCE_SHARE))
+        self._present = presence or ExistenceFilter(int(cache_bytes_max * PRESENCE_SHARE))
         """Keys that are in the base, of those not in memory. Says nothing about the others, and so a key that
         is set is marked at once."""
         parts = 1 << (cache_bytes_max // (RECORD_MEMORY_BYTES * PART_KEYS)).bit_length()
@@ -111,25 +113,25 @@ class DeltaStore(Records):
         self._mask = parts - 1
         self._resident_keys = 0
         """How many are in all of them."""
-        self.deadlines = Deadlines(base)
+        self.deadlines = ExpiryIndex(base)
         """Hints at when keys are due."""
         self.base_reads = 0
         """How often a command has had to wait for the base."""
         self.catching_up = False
         """See `catch_up`."""
-        self.discarded = Discarded(
+        self.discarded = LazyFree(
             DISCARDED_FACTOR * (cache_bytes_max // RECORD_MEMORY_BYTES + CHANGES_ABOUT),
             cache_bytes_max + CHANGES_BYTES_ABOUT,
         )
         self._begin(base, keys)
 
-    def restore(self, base: Base, keys: int) -> None:
+    def restore(self, base: Backend, keys: int) -> None:
         """Begin anew on another base; what was not written to the old one is gone (rule C4)."""
         self.deadlines.restore(base)
         self._discard_all()
         self._begin(base, keys)
 
-    def _begin(self, base: Base, keys: int) -> None:
+    def _begin(self, base: Backend, keys: int) -> None:
         self.base = base
         self._count = keys
         self.complete = keys == 0
@@ -483,7 +485,7 @@ class DeltaStore(Records):
 
     # ------------------------------------------------------------------- checkpoints
 
-    def freeze(self, bookkeeping: Bookkeeping) -> Checkpoint:
+    def freeze(self, bookkeeping: StateMetadata) -> Checkpoint:
         """Take all changes since the newest checkpoint into a new one."""
         checkpoint = Checkpoint(
             msgspec.structs.replace(bookkeeping, keys=self._count),

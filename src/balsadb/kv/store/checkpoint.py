@@ -21,7 +21,7 @@ from typing import Final, Protocol
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
 from balsadb.kv.store.key_encoding import Range, is_page, patch_name
-from balsadb.kv.store.metadata import Bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping
 from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import Record, encode_record
 
@@ -72,7 +72,7 @@ class Batch(Protocol):
         """Take ranges of names away once everything else is written. Comes last."""
 
 
-class Base(Protocol):
+class Backend(Protocol):
     """What checkpoints are written to: the keys as of the newest written checkpoint. Raises LocalFault when
     it fails."""
 
@@ -124,7 +124,7 @@ class Checkpoint:
 
     def __init__(
         self,
-        bookkeeping: Bookkeeping,
+        bookkeeping: StateMetadata,
         changes: dict[bytes, Cell | None],
         blind: set[bytes],
         size: int,
@@ -150,9 +150,9 @@ class Checkpoint:
         self.cleared = cleared
         """True when all keys and hints were taken away before the changes (rule S5)."""
         self.unmarked = unmarked
-        """True when `Presence` may not know the keys yet."""
+        """True when `ExistenceFilter` may not know the keys yet."""
         self.dropped = dropped or []
-        """Names that were dropped (`DeltaStore.drop`): the checkpoint deletes them as ranges."""
+        """Names that were dropped (`CachedStore.drop`): the checkpoint deletes them as ranges."""
         self.sessions: Mapping[bytes, Encodable | None] = {}
         """The sessions that changed; None for one that ended. Never changed any more either."""
 
@@ -162,7 +162,7 @@ class Checkpoint:
         return self.bookkeeping.index
 
     def build(self, batch: Batch) -> Iterator[None]:
-        """Fill a batch, slice by slice, once; all keys must be counted before (`DeltaStore.count`)."""
+        """Fill a batch, slice by slice, once; all keys must be counted before (`CachedStore.count`)."""
         if self.cleared:
             batch.clear()
         changes = self.changes

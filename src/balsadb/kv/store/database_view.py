@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from balsadb.errors import InvariantError
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
@@ -44,7 +44,7 @@ class RecordSpace:
     def __init__(self, records: Records) -> None:
         self.records = records
         """Where the keys are; commands go through the methods here."""
-        self._direct = records if isinstance(records, DeltaStore) else None
+        self._direct = records if isinstance(records, CachedStore) else None
         """The same where no transaction is between."""
         self.effects: list[object] = []
         """The changes of the entry under way, for its checksum (`kv.state.checksum`)."""
@@ -109,7 +109,7 @@ class RecordSpace:
         return 0 < deadline_ms <= self.log_time_ms
 
     @property
-    def store(self) -> DeltaStore:
+    def store(self) -> CachedStore:
         """The store behind it, for what does not go into the log."""
         if self._direct is None:
             raise InvariantError("a transaction must not look at what its node alone knows (rule S4)")

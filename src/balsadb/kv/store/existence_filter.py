@@ -25,7 +25,7 @@ forgotten."""
 _HALVES: Final = struct.Struct(f"<Q{MARK_BYTES}s")
 
 
-class Presence:
+class ExistenceFilter:
     """A set of keys of bounded size, which forgets some when it is full."""
 
     __slots__ = ("_begin", "_buckets", "_table")

@@ -57,20 +57,20 @@ def split_hint(hint: bytes) -> tuple[int, list[bytes]]:
     return _DEADLINE.unpack_from(hint)[0], [key] if key < FIRST_OTHER else [quoted(key), key]
 
 
-class HintBase(Protocol):
+class ExpiryBackend(Protocol):
     """Where written hints are."""
 
     def hints(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` hints from `start` on, in their order."""
 
 
-class Deadlines:
+class ExpiryIndex:
     """All hints, with what changed since the newest written checkpoint in memory."""
 
-    def __init__(self, base: HintBase) -> None:
+    def __init__(self, base: ExpiryBackend) -> None:
         self.restore(base)
 
-    def restore(self, base: HintBase) -> None:
+    def restore(self, base: ExpiryBackend) -> None:
         """Begin anew on another base."""
         self._base = base
         self._near = SortedBytes()

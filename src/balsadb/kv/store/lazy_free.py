@@ -15,7 +15,7 @@ WHOLE_KEYS: Final = 8_192
 """A group of no more strings than this is given back as a whole, which takes less time."""
 
 
-class Discarded:
+class LazyFree:
     """Groups of such records."""
 
     def __init__(self, keys_max: int, bytes_max: int) -> None:

@@ -56,7 +56,7 @@ class MemoryBatch:
         self.dropped = ranges
 
 
-class MemoryBase:
+class MemoryBackend:
     """Encoded records in a dict."""
 
     def __init__(self) -> None:
@@ -129,9 +129,9 @@ class MemoryBase:
                 del self.records[key]
         self.data = batch.data
 
-    def copy(self) -> MemoryBase:
+    def copy(self) -> MemoryBackend:
         """Return a base with the same content that changes apart from this one."""
-        copy = MemoryBase()
+        copy = MemoryBackend()
         copy.records, copy.hint_set, copy.data = dict(self.records), set(self.hint_set), self.data
         copy.stored_sessions = dict(self.stored_sessions)
         return copy

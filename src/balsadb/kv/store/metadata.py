@@ -21,7 +21,7 @@ STATE_VERSION_WITHOUT_USERS: Final = 3
 """The same where there has never been a user besides `default` either."""
 
 
-class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """All replicated state besides the keys, as of `index` (rule C2)."""
 
     version: int
@@ -69,11 +69,11 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Until which log time nothing that is due is removed, because that has raised (rule S9)."""
 
 
-_DECODER: Final = Decoder(Bookkeeping)
-_FIELDS_WITHOUT_ROBUST: Final = Bookkeeping.__struct_fields__.index("checksum")
+_DECODER: Final = Decoder(StateMetadata)
+_FIELDS_WITHOUT_ROBUST: Final = StateMetadata.__struct_fields__.index("checksum")
 
 
-def decode_bookkeeping(data: bytes) -> Bookkeeping:
+def decode_bookkeeping(data: bytes) -> StateMetadata:
     """Return what `encode_bookkeeping` encoded. Raises LocalFault for anything else."""
     try:
         found = _DECODER.decode(data)
@@ -87,7 +87,7 @@ def decode_bookkeeping(data: bytes) -> Bookkeeping:
     return found
 
 
-def encode_bookkeeping(bookkeeping: Bookkeeping) -> bytes:
+def encode_bookkeeping(bookkeeping: StateMetadata) -> bytes:
     """Return the bookkeeping as it stands in a checkpoint."""
     if bookkeeping.version < STATE_VERSION:
         return msgspec.msgpack.encode(msgspec.structs.astuple(bookkeeping)[:_FIELDS_WITHOUT_ROBUST])

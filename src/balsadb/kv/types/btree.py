@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG, Refused
+from balsadb.kv.protocol.errors import REPLY_TOO_LONG, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import REPLY_BYTES_MAX
 from balsadb.kv.store.database_view import RecordSpace
@@ -150,7 +150,7 @@ class Tree:
         return [key for keys, _ in self.chunks(start, count) for key in keys]
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
-        """Return the keys of items from a position on. Raises Refused when no reply could hold the items."""
+        """Return the keys of items from a position on. Raises CommandFailed when no reply could hold the items."""
         return self._range(start, count, False)[0]
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
@@ -177,7 +177,7 @@ class Tree:
             if size > REPLY_BYTES_MAX and taken:
                 if partly:
                     break
-                raise Refused(REPLY_TOO_LONG)  # before all of it has come into memory
+                raise CommandFailed(REPLY_TOO_LONG)  # before all of it has come into memory
             if leaf.size > _LARGE_BYTES:
                 parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
                 self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))

@@ -17,7 +17,7 @@ from balsadb.kv.types.btree import ABSENT, Tree
 TREES: Final = 2
 
 
-class Ranking:
+class SortedSet:
     """One sorted set."""
 
     __slots__ = ("members", "ranks")

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.replica import Replica
 from balsadb.server.auth.passwords import ANY, DEFAULT, hash_password
@@ -58,7 +58,7 @@ class Accounts:
         account = self.users.get(user)
         return user, 0 if account is None else account.user.born
 
-    def refuse(self, who: Identity, argv: Sequence[bytes]) -> Refusal | None:
+    def refuse(self, who: Identity, argv: Sequence[bytes]) -> ErrorReply | None:
         """Return why a user may not run a command now, or None. A deleted user may do nothing."""
         account = self.users.find(*who)
         return None if account is None else account.refuse(argv)

@@ -27,7 +27,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, TypeAlias
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Accounts, Identity
 from balsadb.server.auth.passwords import ANY, DEFAULT, WRONG_PASSWORD, matching
 from balsadb.server.auth.user_changes import Loggable, has_secrets, make_loggable
@@ -60,13 +60,15 @@ ID_LOOKS_MAX: Final = 50
 """How often, and how many times, it is looked whether a new cluster has its id, of which salts are made. It
 has one right after its first election."""
 
-_TOO_MANY: Final = Refusal(b"TRYAGAIN too many passwords are being checked; nothing was done")
-_TOO_OFTEN: Final = Refusal(b"TRYAGAIN too many wrong passwords came from this address; nothing was done")
-_NOT_CHECKED: Final = Refusal(b"TRYAGAIN the password could not be checked; nothing was done")
+_TOO_MANY: Final = ErrorReply(b"TRYAGAIN too many passwords are being checked; nothing was done")
+_TOO_OFTEN: Final = ErrorReply(b"TRYAGAIN too many wrong passwords came from this address; nothing was done")
+_NOT_CHECKED: Final = ErrorReply(b"TRYAGAIN the password could not be checked; nothing was done")
 
-_NO_CLUSTER: Final = Refusal(b"TRYAGAIN this cluster has only just begun and has no id yet; nothing was done")
+_NO_CLUSTER: Final = ErrorReply(
+    b"TRYAGAIN this cluster has only just begun and has no id yet; nothing was done"
+)
 
-Done: TypeAlias = Callable[[Refusal | None], None]
+Done: TypeAlias = Callable[[ErrorReply | None], None]
 """Is told None when the password was right."""
 
 
@@ -84,7 +86,7 @@ class Attempt:
         """Do not call back: the client has gone."""
         self.done = None
 
-    def answer(self, refusal: Refusal | None) -> None:
+    def answer(self, refusal: ErrorReply | None) -> None:
         """Call back, once."""
         done, self.done = self.done, None
         if done is not None:
@@ -168,7 +170,7 @@ class Logins:
         hashes = self.accounts.hashes(user)
         return hashes is ANY or self._known.get(key) in hashes
 
-    def _confirmed(self, check: _Check, refusal: Refusal | None) -> None:
+    def _confirmed(self, check: _Check, refusal: ErrorReply | None) -> None:
         """Look a replicated user up, now that this node knows what the cluster knows."""
         self._asking -= 1
         if refusal is None and not self._is_known(check.key, check.user):
@@ -179,9 +181,9 @@ class Logins:
         for attempt in check.attempts:
             attempt.answer(refusal)
 
-    async def check(self, address: str, user: bytes, password: bytes) -> Refusal | Identity:
+    async def check(self, address: str, user: bytes, password: bytes) -> ErrorReply | Identity:
         """Check a pair, for callers that can wait; return whose it is, as of the moment of the answer."""
-        answer: asyncio.Future[Refusal | Identity] = self._loop.create_future()
+        answer: asyncio.Future[ErrorReply | Identity] = self._loop.create_future()
         attempt = self.log_in(
             address, user, password, lambda why: answer.set_result(why or self.accounts.identify(user))
         )
@@ -197,7 +199,7 @@ class Logins:
         salt, older = self.accounts.salt, self.accounts.older_member
         if older is not None:
             done(
-                Refusal(
+                ErrorReply(
                     b"TRYAGAIN node %d runs an older BalsaDB, which knows no users; nothing was done" % older
                 )
             )
@@ -211,7 +213,7 @@ class Logins:
         else:
             done(make_loggable(argv, self.accounts))
 
-    def _refuse(self, party: str, user: bytes) -> Refusal | None:
+    def _refuse(self, party: str, user: bytes) -> ErrorReply | None:
         """Say why a pair from an address may not be checked now, or None."""
         failures, until = self._failures.get(party, (0, 0.0))
         if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:

@@ -18,9 +18,9 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 
-WRONG_PASSWORD: Final = Refusal(b"WRONGPASS invalid username-password pair or user is disabled.")
+WRONG_PASSWORD: Final = ErrorReply(b"WRONGPASS invalid username-password pair or user is disabled.")
 DEFAULT: Final = b"default"
 """The user of a client that gives a password and no name, and of all clients where no password is needed."""
 NO_USER: Final = b""

@@ -15,12 +15,12 @@ from balsadb.kv.apply.acl import DEFAULT, SECRET, Draft, Users, is_hash, is_user
 from balsadb.kv.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
 from balsadb.kv.protocol.glob import read_pattern
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Status
 from balsadb.kv.state.user import User
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 
-Loggable: TypeAlias = list[bytes] | Status | Refusal
+Loggable: TypeAlias = list[bytes] | Status | ErrorReply
 """What goes into the log, or the answer when nothing does."""
 HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
 """Passwords in one ACL SETUSER: enough to replace all that a user has."""
@@ -67,7 +67,7 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
         sign = _SIGNS.get(modifier[:1])
         if sign is None:
             word = _plain(modifier)
-            if isinstance(word, Refusal):
+            if isinstance(word, ErrorReply):
                 return word
             words += word
         elif modifier[:1] in b"><":
@@ -86,7 +86,7 @@ def _is_name(name: bytes, users: Users) -> bool:
     return is_user_name(name) and (name[:1] not in _SIGNS or users.get(name) is not None)
 
 
-def _plain(modifier: bytes) -> list[bytes] | Refusal:
+def _plain(modifier: bytes) -> list[bytes] | ErrorReply:
     """Return what goes into the log for a word that is about no password, or why nothing does."""
     if is_void(modifier):
         return []

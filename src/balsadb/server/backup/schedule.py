@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Millis, NodeId
 from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, Unavailable, run_process
 from balsadb.server.clients.commands.view import NodeStatus
@@ -55,7 +55,7 @@ class Report(msgspec.Struct, frozen=True):
 
 def read_report(answer: object) -> Report | None:
     """Read what a member has answered to RAFT STATUS; None: it makes no backups, or there is no answer."""
-    if isinstance(answer, BaseException | Refusal):
+    if isinstance(answer, BaseException | ErrorReply):
         return None
     facts = joining.fields(answer)
     if not facts.get(b"backups"):

@@ -22,9 +22,9 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
-from balsadb.server.clients.services.read_barrier import Inquiry
+from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.peers.snapshots import REST_SECONDS_MAX
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
@@ -120,8 +120,8 @@ class Backups:
     async def _barrier(self) -> Index:
         """Wait until everything acknowledged anywhere is applied here; returns the applied index."""
         replica = self._driver.replica
-        answer: asyncio.Future[Refusal | None] = asyncio.get_running_loop().create_future()
-        inquiry = Inquiry(lambda refusal: None if answer.done() else answer.set_result(refusal))
+        answer: asyncio.Future[ErrorReply | None] = asyncio.get_running_loop().create_future()
+        inquiry = ReadBarrier(lambda refusal: None if answer.done() else answer.set_result(refusal))
         replica.submit(inquiry.request)
         self._driver.wake()
         if (refusal := await answer) is not None:

@@ -10,11 +10,11 @@ from typing import Final
 
 from aiohttp import web
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import DEFAULT
 
-NO_CREDENTIALS: Final = Refusal(b"NOAUTH Authentication required.")
+NO_CREDENTIALS: Final = ErrorReply(b"NOAUTH Authentication required.")
 
 
 class Access:
@@ -48,7 +48,7 @@ class Access:
             return _is_certain(request)
         return self.knows(request)
 
-    async def log_in(self, request: web.Request, argv: Sequence[bytes]) -> Callable[[], Refusal | None]:
+    async def log_in(self, request: web.Request, argv: Sequence[bytes]) -> Callable[[], ErrorReply | None]:
         """Return what tells at any moment why the sender may not do what `argv` calls it, or None: may."""
         logins = self.logins
         if logins is None or not self.asks:
@@ -57,7 +57,7 @@ class Access:
         if credentials is None:
             return lambda: NO_CREDENTIALS
         who = await logins.check(request.remote or "", *credentials)
-        if isinstance(who, Refusal):
+        if isinstance(who, ErrorReply):
             return lambda: who
         return partial(logins.accounts.refuse, who, argv)
 
@@ -65,7 +65,7 @@ class Access:
 BASIC: Final = {"WWW-Authenticate": 'Basic realm="balsadb"'}
 
 
-def refuse(refusal: Refusal, challenge: Mapping[str, str] = BASIC) -> web.Response:
+def refuse(refusal: ErrorReply, challenge: Mapping[str, str] = BASIC) -> web.Response:
     """Answer a refused caller as a client would be; `challenge` are headers that say how to log in."""
     text = refusal.text.decode(errors="replace")
     if text.startswith(("NOAUTH", "WRONGPASS")):

@@ -26,10 +26,10 @@ from urllib.parse import urlsplit
 import msgspec
 from aiohttp import web
 
-from balsadb.kv.apply.permissions import Rights
+from balsadb.kv.apply.permissions import Permissions
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import no_permission
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.auth.accounts import Identity
 from balsadb.server.auth.dashboard_sessions import SESSION_SECONDS, Sessions
@@ -50,7 +50,7 @@ BODY_SECONDS_MAX: Final = 30.0
 """How long a body may take to come."""
 
 _READER: Final = b"of the dashboard"
-_READING: Final = Rights(
+_READING: Final = Permissions(
     _READER,
     b"+@read +raft|status +raft|members +raft|backup +info +client|list +config|get +select +ping +echo "
     b"+command +acl|whoami +time +memory|help +role".split(),
@@ -140,7 +140,7 @@ class Console:
 
     def judge_download(
         self, request: web.Request, argv: Sequence[bytes]
-    ) -> web.Response | Callable[[], Refusal | None]:
+    ) -> web.Response | Callable[[], ErrorReply | None]:
         """Return what tells at any moment why the sender may not do what `argv` calls it, or None.
 
         Or return what to answer instead. It is a link of this node's own page that leads here, and that can't
@@ -199,7 +199,7 @@ class Console:
             return web.Response(text="no password is needed", status=400)
         user, password = (word.encode(errors="surrogateescape") for word in (asked.user, asked.password))
         who = await logins.check(request.remote or "", user or DEFAULT, password)
-        if isinstance(who, Refusal):
+        if isinstance(who, ErrorReply):
             return refuse(who, {})
         self._sessions.end(request.cookies.get(self._cookie, ""))
         response = web.Response(status=204, headers=_HEADERS)
@@ -259,7 +259,7 @@ class Console:
             return web.Response(text="no answer came in time; the commands may still run", status=504)
         return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
 
-    def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> Refusal | None:
+    def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> ErrorReply | None:
         """Say what the port forbids before the user's rights are asked at each command, or None."""
         logins = self._access.logins
         if database and logins is not None:
@@ -290,7 +290,7 @@ class Console:
             return web.Response(text=str(error), status=400)
 
 
-def _refuse_change(argv: list[bytes]) -> Refusal | None:
+def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
     """Say why a dashboard that only reads may not run a command, or None."""
     name = b"|".join(argv[:2]).upper()
     if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):  # which go with the right to CONFIG GET

@@ -25,7 +25,7 @@ import msgspec
 from aiohttp import web
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.backup.taking import Backups, Unavailable
 from balsadb.server.http.access import Access
 from balsadb.server.http.access import refuse as refuse_caller
@@ -254,7 +254,7 @@ async def _download(request: web.Request) -> web.StreamResponse:
 async def _send(
     request: web.Request,
     stream: AsyncGenerator[bytes, None],
-    refuse: Callable[[], Refusal | None],
+    refuse: Callable[[], ErrorReply | None],
     headers: Mapping[str, str],
 ) -> web.StreamResponse:
     """Send a backup; `refuse` tells at any moment why the sender may not have it, or None."""

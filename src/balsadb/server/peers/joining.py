@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from balsadb.errors import ProtocolError, UsageError
-from balsadb.kv.protocol.reply import Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Status
 from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
@@ -131,7 +131,7 @@ async def ask_in(
             else:
                 introduced = True
                 reply = await ask(address, words, password_file, tls)
-                problem = _text(reply.text) if isinstance(reply, Refusal) else ""
+                problem = _text(reply.text) if isinstance(reply, ErrorReply) else ""
         except (OSError, ProtocolError, TimeoutError, UsageError) as error:
             problem = f"no answer from {address} ({_why(error)})"
         except Exception as error:
@@ -165,11 +165,11 @@ async def ask(
             if password_file is not None:
                 password = read_password_file(password_file)
                 refusal = await _exchange(reader, writer, [b"AUTH", password])
-                if isinstance(refusal, Refusal):
+                if isinstance(refusal, ErrorReply):
                     _check_login(address, refusal)
                     return refusal
             reply = await _exchange(reader, writer, words)
-            if isinstance(reply, Refusal):
+            if isinstance(reply, ErrorReply):
                 _check_login(address, reply)
             return reply
         finally:
@@ -178,7 +178,7 @@ async def ask(
                 await writer.wait_closed()
 
 
-def _check_login(address: str, refusal: Refusal) -> None:
+def _check_login(address: str, refusal: ErrorReply) -> None:
     """Raise UsageError where only another password helps."""
     if refusal.text.startswith((b"NOAUTH", b"WRONGPASS", b"ERR AUTH ")):
         raise UsageError(
@@ -208,9 +208,9 @@ def _why(error: Exception) -> str:
 
 def fields(reply: Any) -> dict[Any, Any]:
     """Read a map, which RESP2 writes as a flat list."""
-    if isinstance(reply, Refusal):
+    if isinstance(reply, ErrorReply):
         raise ProtocolError(_text(reply.text))
-    if isinstance(reply, Mapping):
+    if isinstance(reply, MapReply):
         return dict(reply.pairs)
     if not isinstance(reply, list):
         raise ProtocolError("an answer makes no sense")

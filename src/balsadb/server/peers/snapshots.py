@@ -16,7 +16,7 @@ from contextlib import AbstractAsyncContextManager
 from balsadb.errors import LocalFault, ProtocolError
 from balsadb.kv.apply.machine import load_sessions
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
@@ -340,7 +340,7 @@ class SnapshotReceiver:
             raise ProtocolError("another transfer has begun")
         return self._incoming
 
-    def _install(self, store: StateStore, bookkeeping: Bookkeeping, sessions: Sessions) -> StateStore:
+    def _install(self, store: StateStore, bookkeeping: StateMetadata, sessions: Sessions) -> StateStore:
         old, self._checkpoints.store = self._checkpoints.store, store
         if not self._driver.replica.install(store, bookkeeping, sessions):
             stop_process("the state was replaced while this node went on by itself; start it again")
@@ -354,7 +354,7 @@ class SnapshotReceiver:
             self._owner = self._incoming = None
 
 
-def _read(store: StateStore) -> tuple[Bookkeeping, Sessions]:
+def _read(store: StateStore) -> tuple[StateMetadata, Sessions]:
     """Read what is kept in memory as a whole, which takes long when there are many sessions."""
     bookkeeping = store.bookkeeping
     assert bookkeeping is not None

@@ -14,7 +14,7 @@ from time import perf_counter
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
-from balsadb.kv.store.cached_store import DeltaStore
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.checkpoint import Batch, Checkpoint
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.disk import Log
@@ -158,7 +158,7 @@ class CheckpointWriter:
             stop_process(f"the state can't be written: {error}")
         self._go_on()
 
-    def _step_checkpoint(self, store: DeltaStore, checkpoint: Checkpoint) -> None:
+    def _step_checkpoint(self, store: CachedStore, checkpoint: Checkpoint) -> None:
         self._checkpoint_began = self._checkpoint_began or self._loop.time()
         if self._slices is None:
             if keys := store.uncounted(checkpoint):

@@ -9,7 +9,7 @@ import secrets
 
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.existence_filter import Presence
+from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node as RaftNode
@@ -136,7 +136,7 @@ class NodeData:
             skip_entry=config.skip_entry,
             trust_node=config.trust_node,
         )
-        presence = Presence(config.presence_bytes, secrets.token_bytes(16))
+        presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
         return Replica(
             raft,
             StateMachine(ever, self.store, state, config.record_cache_bytes, presence),

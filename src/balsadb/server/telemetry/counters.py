@@ -12,7 +12,7 @@ from time import perf_counter
 from typing import Final
 
 from balsadb.kv.commands.table import COMMANDS, Command
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.log import Log
 from balsadb.raft.types import Index
 
@@ -98,7 +98,7 @@ class CommandCounts:
         self.codes: dict[bytes, int] = dict.fromkeys((*sorted(OUTCOMES), OTHER_OUTCOME), 0)
         """The same by code alone: there from the start, so that the first error of a kind is a change."""
         self._command: Command | None = None
-        self._refusal: Refusal | None = None
+        self._refusal: ErrorReply | None = None
         self._key = (UNKNOWN_COMMAND, OTHER_OUTCOME)
         """What was counted last, and as what: errors come in floods of the same one."""
 
@@ -106,7 +106,7 @@ class CommandCounts:
         """Count commands of one name that came one after another."""
         self.received[UNKNOWN_COMMAND if command is None else command.name] += number
 
-    def refused(self, command: Command | None, refusal: Refusal) -> None:
+    def refused(self, command: Command | None, refusal: ErrorReply) -> None:
         """Count an error reply to a command."""
         if refusal is not self._refusal or command is not self._command:
             name = UNKNOWN_COMMAND if command is None else ASKED_AS.get(command.name, command.name)

@@ -20,7 +20,7 @@ from typing import TypeAlias
 
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, decode_batch
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
 
@@ -61,7 +61,7 @@ def _effects(payload: bytes, slots: list[int], outcome: Outcome) -> Iterable[Eff
         argv = batch.commands[position]
         count = _COUNTS.get(argv[0])
         inside = 0 if count is None else int(argv[count])
-        if not isinstance(next(replies), Refusal):
+        if not isinstance(next(replies), ErrorReply):
             for done in batch.commands[position + 1 : position + 1 + inside] or [argv]:
                 if len(done) > 1:
                     yield done[-2], done[-1]

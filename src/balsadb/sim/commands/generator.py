@@ -17,7 +17,7 @@ from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.protocol.errors import SESSION_EXPIRED, WRONG_TYPE
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.sim.commands import scripts
 from balsadb.sim.commands.encoded import damaged, damaged_payload
 from balsadb.sim.commands.syntax import draw_words, is_placeholder
@@ -258,7 +258,7 @@ class CommandGenerator:
     def learn(self, argv: Sequence[bytes], reply: Reply) -> None:
         """Keep what a reply has brought that later calls can name."""
         match argv[:2], reply:
-            case _, Refusal():
+            case _, ErrorReply():
                 self._remedy(argv, reply)
             case [b"DUMP", _], bytes():
                 self.values.keep_payload(reply)
@@ -271,7 +271,7 @@ class CommandGenerator:
             case [b"RAFT.DIGEST"], [int(index), _]:
                 self._digest_index = b"%d" % index
 
-    def _remedy(self, argv: Sequence[bytes], refusal: Refusal) -> None:
+    def _remedy(self, argv: Sequence[bytes], refusal: ErrorReply) -> None:
         """Note how to make what a call has lacked, so that later ones get further."""
         command, text = COMMANDS.get(argv[0]), refusal.text
         keys = [argv[place] for place in key_places(command.specs, argv)] if command else []

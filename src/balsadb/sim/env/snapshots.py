@@ -13,7 +13,7 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.store.memory_backend import MemoryBase
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, StateFile
@@ -118,12 +118,12 @@ def _describe(name: str, data: bytes) -> StateFile:
     return StateFile(name, len(data), google_crc32c.value(data))
 
 
-def _encode(base: MemoryBase) -> bytes:
+def _encode(base: MemoryBackend) -> bytes:
     return msgspec.msgpack.encode((base.records, sorted(base.hint_set), base.stored_sessions, base.data))
 
 
-def _decode(data: bytes) -> MemoryBase:
-    base = MemoryBase()
+def _decode(data: bytes) -> MemoryBackend:
+    base = MemoryBackend()
     records, hints, base.stored_sessions, base.data = msgspec.msgpack.decode(data, type=_Content)
     base.records, base.hint_set = records, set(hints)
     return base

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.store.memory_backend import MemoryBase, MemoryBatch
-from balsadb.kv.store.metadata import Bookkeeping, decode_bookkeeping
+from balsadb.kv.store.memory_backend import MemoryBackend, MemoryBatch
+from balsadb.kv.store.metadata import StateMetadata, decode_bookkeeping
 from balsadb.raft.types import Index
 from balsadb.sim.env.disk import Disk
 
@@ -26,7 +26,7 @@ FIRST = "1"
 class SimulatedStore:
     """An open state, in the place of `storage.state.rocksdb.StateStore`."""
 
-    def __init__(self, state: SimulatedState, base: MemoryBase) -> None:
+    def __init__(self, state: SimulatedState, base: MemoryBackend) -> None:
         self.base = base
         self.get, self.get_many, self.count_present = base.get, base.get_many, base.count_present
         self.slice, self.last_key, self.hints = base.slice, base.last_key, base.hints
@@ -34,7 +34,7 @@ class SimulatedStore:
         self._state = state
 
     @property
-    def bookkeeping(self) -> Bookkeeping | None:
+    def bookkeeping(self) -> StateMetadata | None:
         """The bookkeeping of the newest written checkpoint."""
         return decode_bookkeeping(self.base.data) if self.base.data else None
 
@@ -65,40 +65,40 @@ class SimulatedState:
         disk: Disk,
         rng: random.Random,
         written: Callable[[Index], None],
-        replaced: Callable[[Bookkeeping], None],
+        replaced: Callable[[StateMetadata], None],
     ) -> None:
         """`written` is told the index of each checkpoint that is durable, `replaced` what a received state
         holds."""
         self.disk = disk
         self.rng = rng
-        self.states = {FIRST: MemoryBase()}
+        self.states = {FIRST: MemoryBackend()}
         """By their names, with those that don't count yet, or any more."""
         self.installed: Index = 0
         """Index of the state when it was received; 0 when it grew here."""
         self.unsynced: set[str] = set()
         """Received states whose files may not be on the disk."""
-        self.aside: MemoryBase | None = None
+        self.aside: MemoryBackend | None = None
         """The newest state that was replaced because it had diverged."""
         self._damaged = False
         self._current = FIRST
         self._written = written
         self._replaced = replaced
-        self._under_way: tuple[MemoryBase, MemoryBatch] | None = None
+        self._under_way: tuple[MemoryBackend, MemoryBatch] | None = None
         """A checkpoint that may be on disk, or not."""
 
     @property
-    def base(self) -> MemoryBase:
+    def base(self) -> MemoryBackend:
         """What counts."""
         return self.states[self._current]
 
     @property
-    def bookkeeping(self) -> Bookkeeping | None:
+    def bookkeeping(self) -> StateMetadata | None:
         """The bookkeeping of the newest durable checkpoint. Raises DataError as opening the state does."""
         if self._damaged:
             raise DataError("state", None, "a power loss took what was never synced", "")
         return decode_bookkeeping(self.base.data) if self.base.data else None
 
-    def write(self, base: MemoryBase, batch: MemoryBatch) -> None:
+    def write(self, base: MemoryBackend, batch: MemoryBatch) -> None:
         """Write a checkpoint, durably."""
         self.disk.step("write", "state", grows=True)
         self._under_way = base, batch
@@ -135,7 +135,7 @@ class SimulatedState:
 
     def lose(self) -> None:
         """Forget everything, as when the directory was removed."""
-        self.states, self._current, self.installed = {FIRST: MemoryBase()}, FIRST, 0
+        self.states, self._current, self.installed = {FIRST: MemoryBackend()}, FIRST, 0
 
     def power_loss(self) -> None:
         """Damage the state that counts if its files were never synced."""

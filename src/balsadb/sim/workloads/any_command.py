@@ -12,8 +12,8 @@ from typing import Final
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import ASKED
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.sim.commands import CommandGenerator, is_repeatable
@@ -54,7 +54,7 @@ class AnyCommandClient(Visitor):
     def _request(self, commands: list[Command]) -> Request:
         command = COMMANDS[commands[0][0]]
         if command.kind is Kind.READ:
-            read = [ASKED, DEFAULT, b"0", b"%d" % DATABASES[0], *commands[0]]
+            read = [RUN_AS, DEFAULT, b"0", b"%d" % DATABASES[0], *commands[0]]
             request = Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
         else:
             request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
@@ -99,7 +99,7 @@ class AnyCommandClient(Visitor):
         self._generator.learn(argv, reply)
         if not reads or request.waits or reference.applied_index != request.seen_index:
             return
-        if isinstance(reply, Refusal) or not is_repeatable(argv):
+        if isinstance(reply, ErrorReply) or not is_repeatable(argv):
             return
         reference.tell_time(request.clock_ms)
         expected = reference.read(request.commands[0])

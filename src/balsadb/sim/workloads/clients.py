@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 
-from balsadb.kv.protocol.reply import Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.order import OrderChecker
@@ -165,7 +165,7 @@ class Client:
         self._server = 0
 
     def _note(self, action: Action, key: bytes, argument: bytes, reply: Reply, called: float) -> None:
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             if reply.text.startswith(DEFINITE):
                 self.refused += 1  # nothing happened: if it did, the ledger finds a value that no client sent
             elif reply.text.startswith(b"UNKNOWN"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES
 from balsadb.sim.failures import SafetyViolation
@@ -52,10 +52,12 @@ class Prober(Visitor):
             if isinstance(reply, int):
                 self.acknowledged.append(argv[2])
             elif (
-                isinstance(reply, Refusal) and reply.text.startswith(UNDONE) and not argv[2].endswith(b":0,")
+                isinstance(reply, ErrorReply)
+                and reply.text.startswith(UNDONE)
+                and not argv[2].endswith(b":0,")
             ):
                 self.undone.append(argv[2])
-            elif not (isinstance(reply, Refusal) and reply.text.startswith((*DEFINITE, b"UNKNOWN"))):
+            elif not (isinstance(reply, ErrorReply) and reply.text.startswith((*DEFINITE, b"UNKNOWN"))):
                 raise SafetyViolation("answers", f"{argv!r} was answered {reply!r}")
 
     def finish(self) -> None:

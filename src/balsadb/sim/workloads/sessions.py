@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from balsadb.kv.protocol.batch import ONCE_EXEC
 from balsadb.kv.protocol.errors import SEQUENCE_BELOW, SESSION_EXPIRED
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
@@ -180,7 +180,7 @@ class SessionClient:
         assert request.replies is not None
         call, _ = self._requests.pop(request)
         [reply] = request.replies
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             self._refused(call, reply)
         elif call.settled:
             # What was given up may have been answered; then there is no first reply to compare with.
@@ -214,7 +214,7 @@ class SessionClient:
             self._answered.clear()
         self._settle(call)
 
-    def _refused(self, call: _Call, refusal: Refusal) -> None:
+    def _refused(self, call: _Call, refusal: ErrorReply) -> None:
         if refusal.text.startswith((*DEFINITE, b"UNKNOWN")):
             call.open = call.open or refusal.text.startswith(b"UNKNOWN")
             if not call.settled:

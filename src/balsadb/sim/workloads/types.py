@@ -12,8 +12,8 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import ASKED, EXEC
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.batch import EXEC, RUN_AS
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.visitor import Visitor
@@ -125,7 +125,7 @@ class TypesClient(Visitor):
         rng = self._rng
         dice, database = rng.random(), rng.choice(DATABASES)
         if dice < 0.25:
-            read = [ASKED, DEFAULT, b"0", database, *self._words(rng.choice(READS))]
+            read = [RUN_AS, DEFAULT, b"0", database, *self._words(rng.choice(READS))]
             return Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
         commands = [self._words(rng.choice(WAITS)) if dice < 0.35 else self._write()]
         answers = 1
@@ -175,7 +175,7 @@ class TypesClient(Visitor):
         if request.kind is RequestKind.READ and reference.applied_index == request.seen_index:
             reference.tell_time(request.clock_ms)
             expected = reference.read(request.commands[0])
-            if reply != expected and not isinstance(reply, Refusal):
+            if reply != expected and not isinstance(reply, ErrorReply):
                 command = b" ".join(request.commands[0][4:]).decode()
                 what = f"server {self.server} answers {command} with {reply!r}, and the log says {expected!r}"
                 raise SafetyViolation("answers", what, servers=(self.server,))

@@ -16,9 +16,9 @@ import random
 from enum import Enum
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import ASKED
+from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import USER_GONE
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
@@ -108,7 +108,7 @@ class Guest:
 
     def _work(self, server: ServerView) -> None:
         """Let the user do one thing, and not wait for it when the operator is about to come."""
-        read = [ASKED, self._name, b"%d" % self._born, b"0", b"GET", KEY]
+        read = [RUN_AS, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
             request = Request(ConnectionOrder(self), RequestKind.READ, [read], [], 1, 0)
         else:
@@ -160,7 +160,7 @@ class Guest:
 
     def _operated(self, node: NodeId, reply: Reply) -> None:
         """Go on to the next stage when the operator's last command was certainly done."""
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             return
         if self._stage is Stage.ENTERING:
             replica = self._world.servers[node].replica
@@ -174,7 +174,7 @@ class Guest:
     def _judge(self, node: NodeId, called: Stage, request: Request, *, may_be_gone: bool) -> None:
         """Check the answer to a command that the user gave in the stage `called`."""
         for reply in request.replies or ():
-            if isinstance(reply, Refusal):
+            if isinstance(reply, ErrorReply):
                 expected = reply == USER_GONE and may_be_gone
                 if not expected and not reply.text.startswith((*DEFINITE, b"UNKNOWN")):
                     what = f"server {node} refused what a user has a right to: {reply.text!r}"

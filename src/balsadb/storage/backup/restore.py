@@ -24,7 +24,7 @@ import msgspec
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.store.expiry_index import make_hint
-from balsadb.kv.store.metadata import Bookkeeping, encode_bookkeeping, version_of
+from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping, version_of
 from balsadb.kv.store.records import deadline_of, decode_record
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
@@ -139,7 +139,7 @@ def _make(
 ) -> None:
     """Make all files of the node below `work`, durably."""
     info = summary.info
-    bookkeeping = Bookkeeping(
+    bookkeeping = StateMetadata(
         version=version_of(info.users, info.level),
         index=info.index,
         # Above every term that the backup knows: an entry of the old cluster never looks newer than ours.
@@ -193,7 +193,7 @@ def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
     return checksum
 
 
-def _fill(path: str, backup: str, summary: Summary, bookkeeping: Bookkeeping, seconds: float) -> int:
+def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, seconds: float) -> int:
     """Write the records of the backup, which is read and checked once more, and then the bookkeeping.
 
     Returns a checksum of the records.

@@ -18,7 +18,7 @@ from typing import Protocol
 import msgspec
 
 from balsadb.errors import DataError
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Index, Term
 from balsadb.storage.io.files import Files
@@ -31,7 +31,7 @@ def open_log(
     directory: str,
     store_id: bytes,
     options: WalOptions,
-    state: Bookkeeping | None,
+    state: StateMetadata | None,
     installed: Index,
 ) -> tuple[Wal, Recovered]:
     """Open the log that continues `state`, which was received at index `installed` (0: it was not).
@@ -55,7 +55,7 @@ class Restart(Protocol):
 
 
 def fit(
-    wal: Restart, recovered: Recovered, directory: str, state: Bookkeeping | None, installed: Index
+    wal: Restart, recovered: Recovered, directory: str, state: StateMetadata | None, installed: Index
 ) -> Recovered:
     """Decide by the table above what a start begins with. Raises DataError for damage."""
     index, term, time_ms = (state.index, state.term, state.log_time_ms) if state else (0, 0, 0)

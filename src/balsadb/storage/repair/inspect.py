@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, ProtocolError
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
@@ -112,7 +112,7 @@ class StateReport(msgspec.Struct):
     files: int = 0
     size: int = 0
     """Bytes of all files."""
-    bookkeeping: Bookkeeping | None = None
+    bookkeeping: StateMetadata | None = None
     """None when no checkpoint was made yet: everything is in the log."""
     configuration: Configuration | None = None
 

@@ -26,7 +26,7 @@ import msgspec
 
 from balsadb.errors import InvariantError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.metadata import Bookkeeping
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
@@ -96,7 +96,7 @@ def _build(
     path: str,
     term: Term,
     cluster_id: bytes,
-) -> tuple[Configuration, Bookkeeping]:
+) -> tuple[Configuration, StateMetadata]:
     """Make the state of the recovered node at `path`, out of the present state and log, which stay."""
     meta = directory.meta
     store = StateStore(current.path)
@@ -130,7 +130,7 @@ def successor(old: Configuration, meta: Meta, cluster_id: bytes) -> Configuratio
     )
 
 
-def _in_force(held: Bookkeeping | None, recovered: Recovered, meta: Meta) -> Configuration:
+def _in_force(held: StateMetadata | None, recovered: Recovered, meta: Meta) -> Configuration:
     if recovered.memberships:
         return decode_configuration(payload_of(recovered.memberships[-1]))
     if held is not None and held.configuration:
@@ -144,7 +144,7 @@ def _term_of(recovered: Recovered) -> Term:
 
 def _advance(
     path: str, wal: Wal, recovered: Recovered, meta: Meta, new: Configuration, term: Term
-) -> Bookkeeping:
+) -> StateMetadata:
     """Bring the state at `path` to the end of the log and one entry further, the new configuration."""
     store = StateStore(path)
     try:

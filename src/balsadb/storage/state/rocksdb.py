@@ -36,7 +36,7 @@ from rocksdict import (
 
 from balsadb.errors import DataError, LocalFault
 from balsadb.kv.store.key_encoding import is_page
-from balsadb.kv.store.metadata import Bookkeeping, decode_bookkeeping
+from balsadb.kv.store.metadata import StateMetadata, decode_bookkeeping
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.raft.types import Index
@@ -171,7 +171,7 @@ class StateStore:
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
     @property
-    def bookkeeping(self) -> Bookkeeping | None:
+    def bookkeeping(self) -> StateMetadata | None:
         """The bookkeeping of the newest checkpoint; None when there was none."""
         data = self._do("read", lambda: self._database.get(BOOKKEEPING))
         return None if data is None else decode_bookkeeping(data)

@@ -9,12 +9,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from balsadb.kv.protocol.reply import Distinct, Mapping, NullArray, Refusal, Reply, Status, Text
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.commands.info import _TALLIES
 from balsadb.server.clients.context.settings import Settings
-from balsadb.server.clients.services.hotkeys import Uses
+from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
 from balsadb.server.clients.services.slow_log import SlowLog
@@ -51,7 +51,7 @@ class FakeRegistry:
             lambda client, key: True,
             lambda wanted: None,
         )
-        self.uses = Uses()
+        self.uses = KeyFrequency()
         self.counts = CommandCounts()
         self.clients_max = 50
         self.sweeper = FakeSweeper()
@@ -65,7 +65,7 @@ class FakeRegistry:
     def count_copies(self, client: int, argv: list[bytes]) -> Reply:
         return 1
 
-    def unblock_client(self, client: int, refusal: Refusal | None) -> bool:
+    def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         return False
 
     def may_give(self, client: ClientState, argv: list[bytes]) -> bool:
@@ -181,15 +181,15 @@ def plain(reply: Reply) -> Any:
     match reply:
         case Status():
             return "+" + reply.text.decode()
-        case Refusal():
+        case ErrorReply():
             return "-" + reply.text.decode()
         case NullArray():
             return "null array"
-        case Text():
+        case Verbatim():
             return reply.text
-        case Distinct():
+        case SetReply():
             return [plain(item) for item in reply.items]
-        case Mapping():
+        case MapReply():
             return {plain(key): plain(value) for key, value in reply.pairs}
         case list():
             return [plain(item) for item in reply]

@@ -23,7 +23,7 @@ from redis.cluster import LoadBalancingStrategy
 from redis.retry import Retry
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
@@ -88,7 +88,7 @@ class Server:
                 self.data[key] = value
                 return OK
             case _ if lookup(argv[0]) is None:
-                return Refusal(b"ERR unknown command")
+                return ErrorReply(b"ERR unknown command")
             case _:
                 return run(client, self, argv)
 

@@ -19,7 +19,7 @@ from balsadb.cli.migration.files.translations import TRANSLATIONS
 from balsadb.cli.migration.target import KEY_TOO_LONG, Stored
 from balsadb.errors import UsageError
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import Refused
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Entries
 from balsadb.kv.rdb.dumping import dump
@@ -85,7 +85,7 @@ class Replay:
                 self._fail(argv, reason)
             else:
                 self._run(argv)
-        except Refused as refused:
+        except CommandFailed as refused:
             self._fail(argv, f"{_name(argv)} in the file can't be run: {_text(refused)}")
         except (IndexError, ValueError):
             self._fail(argv, f"{_name(argv)} in the file has arguments that BalsaDB does not know")
@@ -153,7 +153,7 @@ class Replay:
             self._scratch.put(key, load_whole(payload), date_ms)
         except BadPayloadError as error:
             self._mark(key, f"its value can't be read: {error}", date_ms)
-        except Refused as refused:
+        except CommandFailed as refused:
             self._mark(key, _text(refused), date_ms)
 
     def _select(self, database: int) -> None:
@@ -230,5 +230,5 @@ def _name(argv: list[bytes]) -> str:
     return argv[0][:_NAME_BYTES_SHOWN].decode(errors="backslashreplace")
 
 
-def _text(refused: Refused) -> str:
+def _text(refused: CommandFailed) -> str:
     return refused.refusal.text.decode(errors="backslashreplace").partition(", with args beginning")[0]

@@ -22,17 +22,17 @@ from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.execution import run_inside
 from balsadb.kv.commands.dump import store, stream_content
-from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, Refused
+from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
-from balsadb.kv.state.change_feed import History
+from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.store.cached_store import DeltaStore
-from balsadb.kv.store.metadata import Bookkeeping, version_of
+from balsadb.kv.store.cached_store import CachedStore
+from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
 from balsadb.kv.store.records import deadline_of
 from balsadb.kv.types.btree import Tree
@@ -101,9 +101,9 @@ class Scratch:
     def __init__(self, state: StateStore, now_ms: int) -> None:
         self._state = state
         self._now_ms = now_ms
-        self._store = DeltaStore(state, 0, CACHE_BYTES)
+        self._store = CachedStore(state, 0, CACHE_BYTES)
         self.space = space = Keyspace(self._store, Digests(), Sessions())
-        space.inside, space.users, space.history = run_inside, Users(), History()
+        space.inside, space.users, space.history = run_inside, Users(), ChangeFeed()
         space.level, space.ahead_ms = NEWEST, AHEAD_MS
         space.select(0)
         self.step()
@@ -126,7 +126,7 @@ class Scratch:
 
     def _write_checkpoint(self) -> None:
         records, index = self._store, self.space.index
-        checkpoint = records.freeze(Bookkeeping(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
+        checkpoint = records.freeze(StateMetadata(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
         with _on_disk(self._state.path):
             while records.count(checkpoint):
                 pass
@@ -137,14 +137,14 @@ class Scratch:
         records.written(checkpoint)
 
     def run(self, argv: list[bytes]) -> Any:
-        """Run a command and return its reply. Raises Refused."""
+        """Run a command and return its reply. Raises CommandFailed."""
         reply = run_inside(self.space, argv, NOT_IN_TRANSACTION)
-        if isinstance(reply, Refusal):
-            raise Refused(reply)
+        if isinstance(reply, ErrorReply):
+            raise CommandFailed(reply)
         return reply
 
     def put(self, key: bytes, content: Content, date_ms: int) -> None:
-        """Set a key that expires at a date, or never with 0. Raises Refused."""
+        """Set a key that expires at a date, or never with 0. Raises CommandFailed."""
         store(self.space, key, content, min(date_ms + AHEAD_MS, INTEGER_MAX) if date_ms else 0)
 
     def items(self) -> Iterator[tuple[bytes, Content, int]]:

@@ -1,7 +1,7 @@
 """Commands in append-only files that BalsaDB lacks, or runs otherwise than a Redis that loads the file.
 
 A server logs a command only when it has changed something, so conditions such as NX and IFEQ were met.
-Each function raises Refused, IndexError or ValueError when it can't do its command.
+Each function raises CommandFailed, IndexError or ValueError when it can't do its command.
 """
 
 from __future__ import annotations

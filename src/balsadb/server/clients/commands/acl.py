@@ -9,7 +9,7 @@ from balsadb.kv.apply.permissions import CATEGORIES, commands_of
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.clients.commands.subcommands import Family, fits
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -23,13 +23,13 @@ PASSWORD_BITS: Final = 256
 PASSWORD_BITS_MAX: Final = 4096
 
 _ARITIES: Final = {subcommand.name: subcommand.arity for subcommand in COMMANDS[b"ACL"].subcommands}
-_BAD_BITS: Final = Refusal(
+_BAD_BITS: Final = ErrorReply(
     b"ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to %d"
     % PASSWORD_BITS_MAX
 )
 
 
-def refuse_arity(argv: list[bytes]) -> Refusal | None:
+def refuse_arity(argv: list[bytes]) -> ErrorReply | None:
     """Return why an ACL command that goes to the state machine has too few or too many words, or None."""
     name = word(argv[1])
     return None if fits(_ARITIES[name], len(argv)) else wrong_arity(b"acl|" + name)
@@ -42,7 +42,7 @@ def _cat(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return list(CATEGORIES)
     category = argv[2].lower()
     if category not in CATEGORIES:
-        return Refusal(b"ERR Unknown category '%b'" % shown(argv[2]))
+        return ErrorReply(b"ERR Unknown category '%b'" % shown(argv[2]))
     return [*sorted(name.lower() for name in commands_of(b"@" + category))]
 
 

@@ -7,9 +7,9 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_timeout_ms
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, Refused, wrong_arity
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Text
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Verbatim
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.tracking import caching, get_redirection, tracking, tracking_info
 from balsadb.server.clients.commands.view import NodeView
@@ -18,16 +18,18 @@ from balsadb.server.clients.context.replies import is_plain, shown, word
 
 NAME_BYTES_MAX: Final = 1024
 """Names are kept as long as the connection lives, so they have a bound."""
-SETNAME_REFUSAL: Final = Refusal(b"ERR Client names cannot contain spaces, newlines or special characters.")
+SETNAME_REFUSAL: Final = ErrorReply(
+    b"ERR Client names cannot contain spaces, newlines or special characters."
+)
 
 _TYPES: Final = (b"NORMAL", b"MASTER", b"REPLICA", b"SLAVE", b"PUBSUB")
 """Servers are connected to each other at another port, so there are no masters and replicas here."""
-_NO_CLIENT: Final = Refusal(b"ERR No such client")
-_BAD_NUMBER: Final = Refusal(b"ERR client-id should be greater than 0")
-_BAD_AGE: Final = Refusal(b"ERR maxage is not an integer or out of range")
-_NO_AGE: Final = Refusal(b"ERR maxage should be greater than 0")
-_BAD_MODE: Final = Refusal(b"ERR CLIENT PAUSE mode must be WRITE or ALL")
-_BAD_ID: Final = Refusal(b"ERR Invalid client ID")
+_NO_CLIENT: Final = ErrorReply(b"ERR No such client")
+_BAD_NUMBER: Final = ErrorReply(b"ERR client-id should be greater than 0")
+_BAD_AGE: Final = ErrorReply(b"ERR maxage is not an integer or out of range")
+_NO_AGE: Final = ErrorReply(b"ERR maxage should be greater than 0")
+_BAD_MODE: Final = ErrorReply(b"ERR CLIENT PAUSE mode must be WRITE or ALL")
+_BAD_ID: Final = ErrorReply(b"ERR Invalid client ID")
 
 
 def is_name(text: bytes) -> bool:
@@ -114,9 +116,9 @@ def _set_name(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 def _set_info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     option = word(argv[2])
     if option not in (b"LIB-NAME", b"LIB-VER"):
-        return Refusal(b"ERR Unrecognized option '%b'" % shown(argv[2]))
+        return ErrorReply(b"ERR Unrecognized option '%b'" % shown(argv[2]))
     if not is_name(argv[3]):
-        return Refusal(b"ERR %b cannot contain spaces, newlines or special characters." % option.lower())
+        return ErrorReply(b"ERR %b cannot contain spaces, newlines or special characters." % option.lower())
     if option == b"LIB-NAME":
         client.lib_name = argv[3]
     else:
@@ -125,7 +127,7 @@ def _set_info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return Text(describe(client, view.wall_ms()) + b"\n")
+    return Verbatim(describe(client, view.wall_ms()) + b"\n")
 
 
 def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -134,7 +136,7 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         filter_name = word(argv[2])
         if filter_name == b"TYPE" and len(argv) == 4:
             if word(argv[3]) not in _TYPES:
-                return Refusal(b"ERR Unknown client type '%b'" % shown(argv[3]))
+                return ErrorReply(b"ERR Unknown client type '%b'" % shown(argv[3]))
             chosen = [other for other in chosen if _type(other) == word(argv[3])]
         elif filter_name == b"ID" and len(argv) > 3:
             ids = {integer(text) for text in argv[3:]}
@@ -144,7 +146,7 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         else:
             return SYNTAX_ERROR
     now_ms = view.wall_ms()
-    return Text(b"".join(describe(other, now_ms) + b"\n" for other in chosen))
+    return Verbatim(b"".join(describe(other, now_ms) + b"\n" for other in chosen))
 
 
 def _type(client: ClientState) -> bytes:
@@ -166,7 +168,7 @@ def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             skip_me = word(value) == b"YES"
             continue
         chosen = _chooser(option, value, view, now_ms)
-        if isinstance(chosen, Refusal):
+        if isinstance(chosen, ErrorReply):
             return chosen
         found = [other for other in found if chosen(other)]
     found = [other for other in found if not (skip_me and other is client)]
@@ -176,7 +178,7 @@ def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _chooser(
     option: bytes, value: bytes, view: NodeView, now_ms: int
-) -> Callable[[ClientState], bool] | Refusal:
+) -> Callable[[ClientState], bool] | ErrorReply:
     """Return what tells whether an option of CLIENT KILL means a client, or what is wrong with it."""
     number = integer(value)
     match option:
@@ -189,11 +191,11 @@ def _chooser(
         case b"TYPE":
             kind = word(value)
             if kind not in _TYPES:
-                return Refusal(b"ERR Unknown client type '%b'" % shown(value))
+                return ErrorReply(b"ERR Unknown client type '%b'" % shown(value))
             return lambda other: _type(other) == kind
         case b"USER":
             if not view.registry.has_user(value):
-                return Refusal(b"ERR No such user '%b'" % shown(value))
+                return ErrorReply(b"ERR No such user '%b'" % shown(value))
             return lambda other: other.user == value
         case b"MAXAGE":
             if number is None:
@@ -209,7 +211,7 @@ def _pause(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return _BAD_MODE
     try:
         view.registry.pause.begin(take_timeout_ms(argv[2]), mode == b"WRITE")
-    except Refused as refused:
+    except CommandFailed as refused:
         return refused.refusal
     return OK
 
@@ -253,11 +255,11 @@ def _unblock(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return NOT_AN_INTEGER
     mode = word(argv[3]) if len(argv) == 4 else b"TIMEOUT"
     if mode not in (b"TIMEOUT", b"ERROR") or len(argv) > 4:
-        return Refusal(b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+        return ErrorReply(b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
     return int(view.registry.unblock_client(number, _UNBLOCKED if mode == b"ERROR" else None))
 
 
-_UNBLOCKED: Final = Refusal(b"UNBLOCKED client unblocked via CLIENT UNBLOCK")
+_UNBLOCKED: Final = ErrorReply(b"UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
 CLIENT: Final = Family(
     b"CLIENT",

@@ -10,7 +10,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
 from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Mapping, Refusal, Reply, Text
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
 from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
@@ -21,20 +21,20 @@ from balsadb.server.clients.context.replies import shown
 SCANNED_KEYS_MAX: Final = 65_536
 """Keys are not sorted by slot, so counting those of one slot means looking at all: 20 ms for this many."""
 
-_BAD_SLOT: Final = Refusal(b"ERR Invalid slot")
-_BAD_SLOT_OR_COUNT: Final = Refusal(b"ERR Invalid slot or number of keys")
+_BAD_SLOT: Final = ErrorReply(b"ERR Invalid slot")
+_BAD_SLOT_OR_COUNT: Final = ErrorReply(b"ERR Invalid slot or number of keys")
 
 
 def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     nodes: list[Reply] = [
-        [site.host, site.port, site.redis_id, Mapping([])] for site in ranked(view.status())
+        [site.host, site.port, site.redis_id, MapReply([])] for site in ranked(view.status())
     ]
     return [[0, SLOT_LAST, *nodes]]
 
 
 def _shards(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     nodes: list[Reply] = [
-        Mapping(
+        MapReply(
             [
                 (b"id", site.redis_id),
                 (b"port", site.port),
@@ -47,12 +47,12 @@ def _shards(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         )
         for place, site in enumerate(ranked(view.status()))
     ]
-    return [Mapping([(b"slots", [0, SLOT_LAST]), (b"nodes", nodes)])]
+    return [MapReply([(b"slots", [0, SLOT_LAST]), (b"nodes", nodes)])]
 
 
 def _nodes(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
-    return Text(b"".join(_node_line(status, site) + b"\n" for site in sites(status)))
+    return Verbatim(b"".join(_node_line(status, site) + b"\n" for site in sites(status)))
 
 
 def _node_line(status: NodeStatus, site: Site) -> bytes:
@@ -79,7 +79,7 @@ def _replicas(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     master = head(status)
     if argv[2] != redis_id(status, master):
         known = any(site.redis_id == argv[2] for site in sites(status))
-        return Refusal(b"ERR The specified node is not a master") if known else _unknown_node(argv[2])
+        return ErrorReply(b"ERR The specified node is not a master") if known else _unknown_node(argv[2])
     return [_node_line(status, site) for site in sites(status) if site.id != master]
 
 
@@ -103,7 +103,7 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         ("cluster_stats_messages_received", 0),
         ("total_cluster_links_buffer_limit_exceeded", 0),
     )
-    return Text("".join(f"{name}:{value}\r\n" for name, value in fields).encode())
+    return Verbatim("".join(f"{name}:{value}\r\n" for name, value in fields).encode())
 
 
 def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -147,17 +147,17 @@ def _keys_in(slot: int, view: NodeView) -> list[bytes]:
     return [key for key in keys if key_slot(key) == slot]
 
 
-def _refuse_scan(subcommand: bytes, view: NodeView) -> Refusal | None:
+def _refuse_scan(subcommand: bytes, view: NodeView) -> ErrorReply | None:
     if view.status().keys <= SCANNED_KEYS_MAX:
         return None
-    return Refusal(
+    return ErrorReply(
         b"ERR CLUSTER %b would look at every key; it is available up to %d keys"
         % (subcommand.upper(), SCANNED_KEYS_MAX)
     )
 
 
-def _unknown_node(name: bytes) -> Refusal:
-    return Refusal(b"ERR Unknown node %b" % shown(name))
+def _unknown_node(name: bytes) -> ErrorReply:
+    return ErrorReply(b"ERR Unknown node %b" % shown(name))
 
 
 CLUSTER: Final = Family(

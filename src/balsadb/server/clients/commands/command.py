@@ -8,7 +8,7 @@ from balsadb.kv.commands.describe import describe, describe_subcommand
 from balsadb.kv.commands.table import COMMANDS, Command, Subcommand, lookup
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import Distinct, Mapping, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.server.clients.commands.glob import matches
 from balsadb.server.clients.commands.subcommands import Family, full_name
 from balsadb.server.clients.commands.view import NodeView
@@ -21,10 +21,10 @@ NAMES_MAX: Final = 1024
 _LISTED: Final = [command for name, command in sorted(COMMANDS.items()) if b"." not in name]
 """What clients may see, by name. Internal commands have a dot in their name."""
 
-_TOO_MANY: Final = Refusal(b"ERR too many command names, at most %d" % NAMES_MAX)
-_INVALID: Final = Refusal(b"ERR Invalid command specified")
-_NO_KEYS: Final = Refusal(b"ERR The command has no key arguments")
-_WRONG_COUNT: Final = Refusal(b"ERR Invalid number of arguments specified for command")
+_TOO_MANY: Final = ErrorReply(b"ERR too many command names, at most %d" % NAMES_MAX)
+_INVALID: Final = ErrorReply(b"ERR Invalid command specified")
+_NO_KEYS: Final = ErrorReply(b"ERR The command has no key arguments")
+_WRONG_COUNT: Final = ErrorReply(b"ERR Invalid number of arguments specified for command")
 
 
 class CommandFamily(Family):
@@ -77,7 +77,7 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) > NAMES_MAX + 2:
         return _TOO_MANY
     if len(argv) == 2:
-        return Mapping([(command.name.lower(), _doc(command)) for command in _LISTED])
+        return MapReply([(command.name.lower(), _doc(command)) for command in _LISTED])
     pairs: list[tuple[Reply, Reply]] = []
     for name in argv[2:]:
         match _find(name):
@@ -87,7 +87,7 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
                 pairs.append((command.name.lower(), _doc(command)))
             case command, subcommand:
                 pairs.append((full_name(command.name, subcommand), _subcommand_doc(command, subcommand)))
-    return Mapping(pairs)
+    return MapReply(pairs)
 
 
 def _doc(command: Command) -> Reply:
@@ -101,12 +101,12 @@ def _doc(command: Command) -> Reply:
             (full_name(command.name, subcommand), _subcommand_doc(command, subcommand))
             for subcommand in command.subcommands
         ]
-        pairs.append((b"subcommands", Mapping(docs)))
-    return Mapping(pairs)
+        pairs.append((b"subcommands", MapReply(docs)))
+    return MapReply(pairs)
 
 
 def _subcommand_doc(command: Command, subcommand: Subcommand) -> Reply:
-    return Mapping(
+    return MapReply(
         [(b"summary", subcommand.summary), (b"since", command.since), (b"group", command.group)],
     )
 
@@ -128,24 +128,24 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _get_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     found = _keys(argv[2:])
-    if isinstance(found, Refusal):
+    if isinstance(found, ErrorReply):
         return found
     return list(found[1])
 
 
 def _get_keys_and_flags(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     found = _keys(argv[2:])
-    if isinstance(found, Refusal):
+    if isinstance(found, ErrorReply):
         return found
     argv = argv[2:]
     return [
-        [argv[place], Distinct([Status(access) for access in spec.access])]
+        [argv[place], SetReply([Status(access) for access in spec.access])]
         for spec in found[0].specs
         for place in spec.places(argv)
     ]
 
 
-def _keys(argv: list[bytes]) -> tuple[Command, list[bytes]] | Refusal:
+def _keys(argv: list[bytes]) -> tuple[Command, list[bytes]] | ErrorReply:
     """Return the keys among the words of a whole command."""
     found = _find(argv[0])
     if found is None or found[1] is not None:

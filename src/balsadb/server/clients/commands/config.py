@@ -8,12 +8,12 @@ told that it does not. Settings without any effect here are kept by `server.clie
 from __future__ import annotations
 
 from collections.abc import Callable
-from collections.abc import Mapping as AbstractMapping
+from collections.abc import MapReply as AbstractMapping
 from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes, show_classes
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands.glob import is_literal, matches
 from balsadb.server.clients.commands.subcommands import Family
@@ -84,8 +84,8 @@ _LIVE: Final[AbstractMapping[bytes, _Live]] = {
 }
 _EVENTS: Final = b"notify-keyspace-events"
 """The one setting that is the cluster's: it goes through the log."""
-_TOO_MANY: Final = Refusal(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
-_NO_FILE: Final = Refusal(b"ERR a node never writes its config file; change it, or the flags, and restart")
+_TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
+_NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
 
 
 def _parameters(view: NodeView) -> dict[bytes, bytes]:
@@ -116,7 +116,7 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         if globs > GLOBS_MAX:
             return _TOO_MANY
         wanted.update(name for name in parameters if matches(pattern, name))
-    return Mapping([(name, parameters[name]) for name in sorted(parameters) if name in wanted])
+    return MapReply([(name, parameters[name]) for name in sorted(parameters) if name in wanted])
 
 
 def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -127,7 +127,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
         if name not in parameters:
-            return Refusal(
+            return ErrorReply(
                 b"ERR Unknown option or number of arguments for CONFIG SET - '%b'" % shown(written)
             )
         name = ALIASES.get(name, name)
@@ -162,8 +162,10 @@ def events_of(argv: list[bytes]) -> bytes | None:
     return next((value for name, value in pairs if name.lower() == _EVENTS), None)
 
 
-def _failed(name: bytes, reason: bytes) -> Refusal:
-    return Refusal(b"ERR CONFIG SET failed (possibly related to argument '%b') - %b" % (shown(name), reason))
+def _failed(name: bytes, reason: bytes) -> ErrorReply:
+    return ErrorReply(
+        b"ERR CONFIG SET failed (possibly related to argument '%b') - %b" % (shown(name), reason)
+    )
 
 
 def _rewrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.databases import database_number
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, Refused, wrong_arity
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
 from balsadb.server.clients.commands.topology import head
@@ -22,12 +22,12 @@ REDIS_MODE: Final = b"standalone"
 """Not "cluster": clients that go by it would refuse commands over keys of several slots, which work here.
 Cluster-aware clients ask CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
 
-TOO_MANY_CLIENTS: Final = Refusal(b"ERR max number of clients reached")
+TOO_MANY_CLIENTS: Final = ErrorReply(b"ERR max number of clients reached")
 
 _PASSWORD: Final = b" "
 """Where `_hello_options` puts it: no option is called so."""
-_NO_PROTOCOL: Final = Refusal(b"NOPROTO unsupported protocol version")
-_NOT_A_PROTOCOL: Final = Refusal(b"ERR Protocol version is not an integer or out of range")
+_NO_PROTOCOL: Final = ErrorReply(b"NOPROTO unsupported protocol version")
+_NOT_A_PROTOCOL: Final = ErrorReply(b"ERR Protocol version is not an integer or out of range")
 
 
 def ping(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -61,7 +61,7 @@ def select(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return wrong_arity(b"select")
     try:
         client.database = database_number(argv[1])
-    except Refused as refused:
+    except CommandFailed as refused:
         return refused.refusal
     return OK
 
@@ -94,12 +94,12 @@ def auth(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 def hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """HELLO [2|3 [AUTH username password] [SETNAME name]]: all of it is checked before any of it is done."""
     login = read_login(argv)
-    if isinstance(login, Refusal):
+    if isinstance(login, ErrorReply):
         return login
     return _log_in(client, view, login) if login is not None else _greet(client, view, argv)
 
 
-def read_login(argv: list[bytes]) -> Login | Refusal | None:
+def read_login(argv: list[bytes]) -> Login | ErrorReply | None:
     """Return what an AUTH or HELLO wants checked; None for a HELLO that wants nothing.
 
     A refusal says what is wrong with the command as it stands.
@@ -117,7 +117,7 @@ def read_login(argv: list[bytes]) -> Login | Refusal | None:
         if version not in (2, 3):
             return _NO_PROTOCOL
     options = _hello_options(argv)
-    if isinstance(options, Refusal):
+    if isinstance(options, ErrorReply):
         return options
     return Login(argv, options[b"AUTH"], options[_PASSWORD]) if b"AUTH" in options else None
 
@@ -131,14 +131,14 @@ def logged_in(client: ClientState, view: NodeView, login: Login) -> Reply:
 def _greet(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """Do what a HELLO wants that was checked."""
     options = _hello_options(argv)
-    assert not isinstance(options, Refusal)
+    assert not isinstance(options, ErrorReply)
     client.name = options.get(b"SETNAME", client.name)
     if len(argv) > 1:
         client.resp3 = integer(argv[1]) == 3
     return _greeting(client, view.status())
 
 
-def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | Refusal:
+def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
     """Return the user of AUTH, the password, and the name of SETNAME, as far as they are given."""
     options: dict[bytes, bytes] = {}
     at = 2
@@ -153,12 +153,12 @@ def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | Refusal:
             options[b"SETNAME"] = argv[at + 1]
             at += 2
         else:
-            return Refusal(b"ERR Syntax error in HELLO option '%b'" % shown(argv[at]))
+            return ErrorReply(b"ERR Syntax error in HELLO option '%b'" % shown(argv[at]))
     return options
 
 
 def _greeting(client: ClientState, status: NodeStatus) -> Reply:
-    return Mapping(
+    return MapReply(
         [
             (b"server", b"redis"),
             (b"version", REDIS_VERSION),

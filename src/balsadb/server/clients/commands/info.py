@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.reply import Reply, Text
+from balsadb.kv.protocol.reply import Reply, Verbatim
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
 from balsadb.server.clients.commands.topology import Site, head, sites, split_address
@@ -48,7 +48,7 @@ def info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             continue
         lines = "".join(f"{name}:{value}\r\n" for name, value in section(status, view))
         parts.append(f"# {title}\r\n{lines}")
-    return Text("\r\n".join(parts).encode("utf-8", "replace"))
+    return Verbatim("\r\n".join(parts).encode("utf-8", "replace"))
 
 
 def role(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

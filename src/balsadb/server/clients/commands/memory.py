@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import Mapping, Reply, Text
+from balsadb.kv.protocol.reply import MapReply, Reply, Verbatim
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -28,7 +28,7 @@ _FINDINGS: Final = {
 
 
 def _stats(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return Mapping([(name.encode(), value) for name, value in view.memory().items()])
+    return MapReply([(name.encode(), value) for name, value in view.memory().items()])
 
 
 def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -40,7 +40,7 @@ def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     ]
     process = figures["total.allocated"] // MIB
     sound = f"Nothing takes more memory than it should; the process has {process} MiB.\n"
-    return Text("".join(lines or [sound]).encode())
+    return Verbatim("".join(lines or [sound]).encode())
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

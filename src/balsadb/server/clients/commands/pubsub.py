@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.reply import Reply, Several
+from balsadb.kv.protocol.reply import MultiReply, Reply
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -17,11 +17,11 @@ from balsadb.server.clients.services.subscriptions import Kind
 def _subscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) < 2:
         return wrong_arity(argv[0])
-    return Several(view.registry.subscriptions.subscribe(client, kind, argv[1:]))
+    return MultiReply(view.registry.subscriptions.subscribe(client, kind, argv[1:]))
 
 
 def _unsubscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return Several(view.registry.subscriptions.unsubscribe(client, kind, argv[1:]))
+    return MultiReply(view.registry.subscriptions.unsubscribe(client, kind, argv[1:]))
 
 
 SUBSCRIBING: Final = {

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
@@ -33,8 +33,8 @@ def _members(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     ]
 
 
-def _mapping(facts: Facts) -> Mapping:
-    return Mapping([(name.encode(), _reply(value)) for name, value in facts.items()])
+def _mapping(facts: Facts) -> MapReply:
+    return MapReply([(name.encode(), _reply(value)) for name, value in facts.items()])
 
 
 def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
@@ -47,7 +47,7 @@ def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     # The connection brings these to the replica, so they never come here but by mistake.
-    return Refusal(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
+    return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 
 RAFT: Final = Family(

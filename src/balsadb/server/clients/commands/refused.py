@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
-_NO_FILE: Final = Refusal(
+_NO_FILE: Final = ErrorReply(
     b"ERR every answered write is on the disks of a majority; to get a copy in a file use balsadb backup"
 )
-_NO_SHUTDOWN: Final = Refusal(b"ERR a node is stopped by SIGTERM to its process")
+_NO_SHUTDOWN: Final = ErrorReply(b"ERR a node is stopped by SIGTERM to its process")
 
 
 def save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

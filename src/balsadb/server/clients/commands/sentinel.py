@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Mapping, NullArray, Publication, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.subcommands import Family, Handler
 from balsadb.server.clients.commands.topology import Site, redis_id, sites
@@ -23,7 +23,7 @@ from balsadb.server.clients.context.client_state import ClientState
 SWITCH_MASTER: Final = b"+switch-master"
 """The channel on which clients of a Sentinel hear of another master."""
 
-_NO_SUCH_MASTER: Final = Refusal(b"ERR No such master with that name")
+_NO_SUCH_MASTER: Final = ErrorReply(b"ERR No such master with that name")
 
 _OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
 """Answers what is asked about a master by its name, which is one that there is."""
@@ -102,7 +102,7 @@ def _sentinels(status: NodeStatus, name: bytes) -> Reply:
 
 def _described(name: bytes, site: Site, flags: bytes, *more: tuple[Reply, Reply]) -> Reply:
     """Return what Sentinels tell of a server, as far as it means something here."""
-    return Mapping(
+    return MapReply(
         [
             (b"name", name),
             (b"ip", site.host),
@@ -132,7 +132,7 @@ def _check_quorum(status: NodeStatus, name: bytes) -> Reply:
     usable = _usable(status)
     if usable >= _majority(status):
         return Status(b"OK %d usable Sentinels. Quorum and failover authorization can be reached" % usable)
-    return Refusal(b"NOQUORUM %d usable Sentinels. Not enough to elect a leader" % usable)
+    return ErrorReply(b"NOQUORUM %d usable Sentinels. Not enough to elect a leader" % usable)
 
 
 def _is_down(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Mapping, Refusal, Reply, Text
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Verbatim
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -15,7 +15,7 @@ from balsadb.server.telemetry.latency import COMMAND, SYNC
 
 COUNT: Final = 10
 """Entries that SLOWLOG GET returns when it is not told how many."""
-_BAD_COUNT: Final = Refusal(b"ERR count should be greater than or equal to -1")
+_BAD_COUNT: Final = ErrorReply(b"ERR count should be greater than or equal to -1")
 
 _ADVICE: Final = {
     COMMAND: "all clients of the node waited for a command; SLOWLOG GET may name it",
@@ -66,13 +66,13 @@ def _reset(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _histogram(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return Mapping([])
+    return MapReply([])
 
 
 def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     latency = view.registry.slow_log.latency
     if not latency.threshold_ms:
-        return Text(
+        return Verbatim(
             b"Nothing is noted: say what is too long, in milliseconds, by "
             b"CONFIG SET latency-monitor-threshold 100\n"
         )
@@ -84,7 +84,7 @@ def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             + _ADVICE[event]
             for event, at_s, took_ms, longest_ms in latency.events
         ]
-    return Text("".join(f"{line}\n" for line in lines).encode())
+    return Verbatim("".join(f"{line}\n" for line in lines).encode())
 
 
 LATENCY: Final = Family(

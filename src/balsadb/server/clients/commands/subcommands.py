@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.commands.table import COMMANDS, Subcommand
 from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.reply import Refusal, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
@@ -40,7 +40,7 @@ class Family:
             return wrong_arity(self.name)
         found = self._subcommands.get(word(argv[1]))
         if found is None:
-            return Refusal(b"ERR unknown subcommand '%b'. Try %b HELP." % (shown(argv[1]), self.name))
+            return ErrorReply(b"ERR unknown subcommand '%b'. Try %b HELP." % (shown(argv[1]), self.name))
         subcommand, handler = found
         if not fits(subcommand.arity, len(argv)):
             return wrong_arity(full_name(self.name, subcommand))

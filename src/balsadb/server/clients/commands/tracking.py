@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, Refused
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Distinct, Mapping, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.context.client_state import ClientState, Interest, Mode
+from balsadb.server.clients.context.client_state import ClientState, Mode, TrackingState
 from balsadb.server.clients.context.replies import shown, word
 
 PREFIXES_MAX: Final = 64
@@ -18,31 +18,35 @@ PREFIXES_BYTES_MAX: Final = 64 * 1024
 """Their bytes."""
 _MODES: Final = {b"BCAST": Mode.BCAST, b"OPTIN": Mode.OPTIN, b"OPTOUT": Mode.OPTOUT}
 
-_ONE_TARGET: Final = Refusal(b"ERR A client can only redirect to a single other client")
-_NO_TARGET: Final = Refusal(b"ERR The client ID you want redirect to does not exist")
-_PREFIX_WITHOUT: Final = Refusal(b"ERR PREFIX option requires BCAST mode to be enabled")
-_SWITCHED: Final = Refusal(
+_ONE_TARGET: Final = ErrorReply(b"ERR A client can only redirect to a single other client")
+_NO_TARGET: Final = ErrorReply(b"ERR The client ID you want redirect to does not exist")
+_PREFIX_WITHOUT: Final = ErrorReply(b"ERR PREFIX option requires BCAST mode to be enabled")
+_SWITCHED: Final = ErrorReply(
     b"ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling "
     b"it with a different mode."
 )
-_BCAST_ALONE: Final = Refusal(b"ERR OPTIN and OPTOUT are not compatible with BCAST")
-_IN_AND_OUT: Final = Refusal(b"ERR You can't specify both OPTIN mode and OPTOUT mode")
-_OPTION_SWITCHED: Final = Refusal(
+_BCAST_ALONE: Final = ErrorReply(b"ERR OPTIN and OPTOUT are not compatible with BCAST")
+_IN_AND_OUT: Final = ErrorReply(b"ERR You can't specify both OPTIN mode and OPTOUT mode")
+_OPTION_SWITCHED: Final = ErrorReply(
     b"ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling "
     b"it with a different mode."
 )
-_TOO_MANY: Final = Refusal(b"ERR a client has %d prefixes at most" % PREFIXES_MAX)
-_TOO_LONG: Final = Refusal(b"ERR the prefixes of a client have %d bytes at most" % PREFIXES_BYTES_MAX)
-_NOT_CACHING: Final = Refusal(
+_TOO_MANY: Final = ErrorReply(b"ERR a client has %d prefixes at most" % PREFIXES_MAX)
+_TOO_LONG: Final = ErrorReply(b"ERR the prefixes of a client have %d bytes at most" % PREFIXES_BYTES_MAX)
+_NOT_CACHING: Final = ErrorReply(
     b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
     b"enabled"
 )
-_YES_WITHOUT: Final = Refusal(b"ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-_NO_WITHOUT: Final = Refusal(b"ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+_YES_WITHOUT: Final = ErrorReply(
+    b"ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+)
+_NO_WITHOUT: Final = ErrorReply(
+    b"ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+)
 
 
 class _Options:
-    """The words behind CLIENT TRACKING ON or OFF. Raises Refused for those that can't be."""
+    """The words behind CLIENT TRACKING ON or OFF. Raises CommandFailed for those that can't be."""
 
     def __init__(self, words: Sequence[bytes], view: NodeView) -> None:
         self.redirect, self.no_loop = 0, False
@@ -60,48 +64,48 @@ class _Options:
             elif option in _MODES:
                 self.modes.add(_MODES[option])
             else:
-                raise Refused(SYNTAX_ERROR)
+                raise CommandFailed(SYNTAX_ERROR)
             at += 2 if option in (b"REDIRECT", b"PREFIX") else 1
 
     def _redirect(self, text: bytes, view: NodeView) -> None:
         if self.redirect:
-            raise Refused(_ONE_TARGET)
+            raise CommandFailed(_ONE_TARGET)
         number = integer(text)
         if number is None:
-            raise Refused(NOT_AN_INTEGER)
+            raise CommandFailed(NOT_AN_INTEGER)
         if not any(client.id == number for client in view.registry.clients()):
-            raise Refused(_NO_TARGET)
+            raise CommandFailed(_NO_TARGET)
         self.redirect = number
 
-    def mode(self, former: Interest | None) -> Mode:
+    def mode(self, former: TrackingState | None) -> Mode:
         """Return the mode to track in, if it goes with the one before."""
         if self.prefixes and Mode.BCAST not in self.modes:
-            raise Refused(_PREFIX_WITHOUT)
+            raise CommandFailed(_PREFIX_WITHOUT)
         if former is not None and (former.mode is Mode.BCAST) != (Mode.BCAST in self.modes):
-            raise Refused(_SWITCHED)
+            raise CommandFailed(_SWITCHED)
         if len(self.modes) > 1:
-            raise Refused(_BCAST_ALONE if Mode.BCAST in self.modes else _IN_AND_OUT)
+            raise CommandFailed(_BCAST_ALONE if Mode.BCAST in self.modes else _IN_AND_OUT)
         mode = next(iter(self.modes), Mode.ALL)
         if former is not None and {former.mode, mode} == {Mode.OPTIN, Mode.OPTOUT}:
-            raise Refused(_OPTION_SWITCHED)
+            raise CommandFailed(_OPTION_SWITCHED)
         return mode
 
 
 def _check_prefixes(old: Sequence[bytes], new: Sequence[bytes]) -> None:
     """Refuse prefixes of which one begins with another: a client would hear of a key twice."""
     if len(old) + len(new) > PREFIXES_MAX:
-        raise Refused(_TOO_MANY)
+        raise CommandFailed(_TOO_MANY)
     if sum(map(len, [*old, *new])) > PREFIXES_BYTES_MAX:
-        raise Refused(_TOO_LONG)
+        raise CommandFailed(_TOO_LONG)
     for place, prefix in enumerate(new):
         for others, what in ((old, b"an existing"), (new[place + 1 :], b"another provided")):
             for other in others:
                 if prefix.startswith(other) or other.startswith(prefix):
-                    raise Refused(_overlap(prefix, what, other))
+                    raise CommandFailed(_overlap(prefix, what, other))
 
 
-def _overlap(prefix: bytes, what: bytes, other: bytes) -> Refusal:
-    return Refusal(
+def _overlap(prefix: bytes, what: bytes, other: bytes) -> ErrorReply:
+    return ErrorReply(
         b"ERR Prefix '%b' overlaps with %b prefix '%b'. Prefixes for a single client must not overlap."
         % (shown(prefix), what, shown(other))
     )
@@ -120,9 +124,9 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         former = client.tracking
         mode = options.mode(former)
         _check_prefixes([] if former is None else list(former.prefixes), options.prefixes)
-    except Refused as refused:
+    except CommandFailed as refused:
         return refused.refusal
-    interest = client.tracking = former or Interest(client)
+    interest = client.tracking = former or TrackingState(client)
     interest.mode, interest.redirect, interest.no_loop = mode, options.redirect, options.no_loop
     interest.broken = interest.caching = False
     view.registry.tracking.begin(interest, options.prefixes or ([b""] if mode is Mode.BCAST else []))
@@ -168,9 +172,9 @@ def tracking_info(client: ClientState, view: NodeView, argv: list[bytes]) -> Rep
             b"broken_redirect": interest.broken,
         }
         flags = [flag for flag, holds in found.items() if holds]
-    return Mapping(
+    return MapReply(
         [
-            (b"flags", Distinct(flags)),
+            (b"flags", SetReply(flags)),
             (b"redirect", get_redirection(client, view, argv)),
             (b"prefixes", [] if interest is None else list(interest.prefixes)),
         ]

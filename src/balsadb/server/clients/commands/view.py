@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
 from balsadb.server.clients.context.client_state import ClientState
 
 if TYPE_CHECKING:
     from balsadb.server.clients.context.settings import Settings
-    from balsadb.server.clients.services.hotkeys import Uses
+    from balsadb.server.clients.services.hotkeys import KeyFrequency
     from balsadb.server.clients.services.monitors import Monitors
     from balsadb.server.clients.services.pause import Pause
     from balsadb.server.clients.services.slow_log import SlowLog
@@ -120,14 +120,14 @@ class RegistryView(Protocol):
     slow_log: SlowLog
     subscriptions: Subscriptions
     tracking: Tracking
-    uses: Uses
+    uses: KeyFrequency
 
     @property
     def sweeper(self) -> IdleLimit: ...
 
     def clients(self) -> Sequence[ClientState]: ...
 
-    def unblock_client(self, client: int, refusal: Refusal | None) -> bool: ...
+    def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool: ...
 
     def count_copies(self, client: int, argv: list[bytes]) -> Reply: ...
 

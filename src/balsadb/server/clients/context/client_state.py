@@ -27,7 +27,7 @@ class Mode(Enum):
     """Those that begin with one of its prefixes."""
 
 
-class Interest:
+class TrackingState:
     """What a client wants to hear of keys, from a CLIENT TRACKING ON to the next OFF."""
 
     __slots__ = ("broken", "caching", "client", "ended", "mode", "no_loop", "prefixes", "redirect")
@@ -131,7 +131,7 @@ class ClientState:
         """Channels and patterns that it listens to, by their kind (`subscriptions`)."""
         self.subscribed_bytes = 0
         """What they take."""
-        self.tracking: Interest | None = None
+        self.tracking: TrackingState | None = None
         """What it wants to hear of keys; None for nothing. `Tracking.end` takes it away."""
         self.monitoring = False
         """True while it is shown the commands of all clients (`monitors`)."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 
-NO_PASSWORD: Final = Refusal(
+NO_PASSWORD: Final = ErrorReply(
     b"ERR AUTH <password> called without any password configured for the default user. "
     b"Are you sure your configuration is correct?"
 )
@@ -22,7 +22,7 @@ class Login:
         self.user = user
         self.password = password
 
-    def refuse_open(self) -> Refusal | None:
+    def refuse_open(self) -> ErrorReply | None:
         """Say what is wrong with an AUTH for `default` when that needs no password; None: nothing.
 
         Any password is right then. But a client that gives one and no name expects that one is needed.

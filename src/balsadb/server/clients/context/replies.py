@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol import errors as refusals
-from balsadb.kv.protocol.reply import Refusal, Status
+from balsadb.kv.protocol.reply import ErrorReply, Status
 
 PONG: Final = Status(b"PONG")
 
@@ -28,11 +28,11 @@ def shown(text: bytes) -> bytes:
     return text[:SHOWN_BYTES_MAX].translate(_PRINTABLE)
 
 
-def unknown_command(argv: list[bytes]) -> Refusal:
+def unknown_command(argv: list[bytes]) -> ErrorReply:
     """Refuse a name that the table lacks, in Redis' words, and say where those are that it has."""
     text = refusals.unknown_command(argv).text
     instead = _INSTEAD.get(word(argv[0]) if argv else b"", b"COMMAND LIST names those that it has")
-    return Refusal(text + b"(BalsaDB has no such command; %b)" % instead)
+    return ErrorReply(text + b"(BalsaDB has no such command; %b)" % instead)
 
 
 def word(argument: bytes) -> bytes:

@@ -1,7 +1,7 @@
 """What stands between a connection's input and its dispatcher, where users have rights.
 
 Commands of `default`, who may do everything, go to the dispatcher itself, so that this costs nothing then.
-Those of other users pass a `Guard`, and before the log-in there is a `Lock`. Nothing is asked per command,
+Those of other users pass a `AclGate`, and before the log-in there is a `AuthGate`. Nothing is asked per command,
 and the dispatcher with its MULTI and WATCH stays the same when the user changes.
 """
 
@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import OK, Refusal, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
@@ -27,8 +27,8 @@ from balsadb.server.telemetry.counters import CommandCounts
 GUARDED_COMMANDS_MAX: Final = 256
 """Commands that a guard lets into one group: it looks at all, and the dispatcher may take only the first."""
 
-NOT_LOGGED_IN: Final = Refusal(b"NOAUTH Authentication required.")
-_HELLO_WITHOUT: Final = Refusal(
+NOT_LOGGED_IN: Final = ErrorReply(b"NOAUTH Authentication required.")
+_HELLO_WITHOUT: Final = ErrorReply(
     b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
     b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at "
     b"the same time"
@@ -41,12 +41,12 @@ Sorter: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
 def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts) -> Sorter:
     """Return what sorts the commands of a connection, by what its user may do now."""
     if state.user == NO_USER:
-        return Lock(state, counts).sort
+        return AuthGate(state, counts).sort
     _, state.born = accounts.identify(state.user)
-    return dispatcher.sort if state.user == DEFAULT else Guard(accounts.users, state, dispatcher).sort
+    return dispatcher.sort if state.user == DEFAULT else AclGate(accounts.users, state, dispatcher).sort
 
 
-class Guard:
+class AclGate:
     """Refuses what a user may not do as far as this node knows, and marks the other commands with their user.
 
     That decides only about commands that the node answers alone. For everything else the state decides: reads
@@ -81,7 +81,7 @@ class Guard:
         return self._dispatcher.sort(allowed, self._user, self._born)
 
 
-class Lock:
+class AuthGate:
     """Takes passwords, and refuses everything else. Takes one command at a time."""
 
     __slots__ = ("_counts", "_state")
@@ -116,6 +116,6 @@ class Lock:
         return group
 
     def _say(self, group: CommandGroup, reply: Reply) -> None:
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             self._counts.refused(lookup(self._state.last_command), reply)
         group.literals.append((0, encode_reply(reply, self._state.resp3)))

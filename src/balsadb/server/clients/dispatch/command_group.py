@@ -7,12 +7,12 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
-from balsadb.kv.protocol.reply import Refusal, Reply, Several
-from balsadb.kv.state.session_record import ONCE_WORDS
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
+from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
-from balsadb.server.clients.context.client_state import ClientState, Interest
+from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.login import Login
 from balsadb.server.telemetry.counters import CommandCounts
 
@@ -66,7 +66,7 @@ class CommandGroup:
         """(position in `writes` before which it stands, command)."""
         self.literals: list[tuple[int, bytes]] = []
         """(answers before it, encoded reply)."""
-        self.refusal: Refusal | None = None
+        self.refusal: ErrorReply | None = None
         self.refusal_encoded = b""
         """The last error among them, and how it is written: a flood of commands has the same one often."""
         self.block: list[list[bytes]] | None = None
@@ -90,7 +90,7 @@ class CommandGroup:
         """Bytes of all arguments."""
         self.closing = False
         """True when the client asked to be disconnected; nothing after it is looked at."""
-        self.tracker: Interest | None = None
+        self.tracker: TrackingState | None = None
         """What its client wants to hear of the keys that it reads."""
         self.readonly = state.readonly
         self.resp3 = state.resp3
@@ -111,7 +111,7 @@ class CommandGroup:
 
     def take(self, command: Command, argv: list[bytes]) -> None:
         """Add a command that the replica answers."""
-        inner = lookup(argv[ONCE_WORDS]) if command is _ONCE else command
+        inner = lookup(argv[ONCE_ARGUMENTS]) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
             self.scripts = self.ended = True  # it may take long, so others get their turn between two
         if command.kind is _WRITE:
@@ -128,11 +128,11 @@ class CommandGroup:
 
     def say(self, state: ClientState, counts: CommandCounts, reply: Reply) -> None:
         """Answer the last command without the replica."""
-        if type(reply) is Refusal:
+        if type(reply) is ErrorReply:
             counts.refused(lookup(state.last_command), reply)
-        if self.silent and type(reply) is not Several:  # what SUBSCRIBE says is heard in any case
+        if self.silent and type(reply) is not MultiReply:  # what SUBSCRIBE says is heard in any case
             return
-        if type(reply) is not Refusal:
+        if type(reply) is not ErrorReply:
             self.literals.append((self.answers, encode_reply(reply, state.resp3)))
             return
         if reply is not self.refusal:
@@ -168,7 +168,7 @@ class CommandGroup:
     def sign(self, user: bytes, born: int) -> None:
         """Mark everything that the replica answers with its user and database."""
         self.asker = user, born, self.database
-        sign = [ASKED, user, b"%d" % born, b"%d" % self.database]
+        sign = [RUN_AS, user, b"%d" % born, b"%d" % self.database]
         self.reads = [(position, sign + argv) for position, argv in self.reads]
         if self.block is not None:
             self.block = [sign + argv for argv in self.block]
@@ -218,5 +218,5 @@ def names_of(request: Request) -> list[bytes]:
 
 def _name(argv: list[bytes]) -> bytes:
     """Return the name of a command as rights are given to it (`kv.apply.acl`)."""
-    name = argv[ASKED_WORDS] if argv[0] == ASKED else argv[0]
+    name = argv[RUN_AS_ARGUMENTS] if argv[0] == RUN_AS else argv[0]
     return b"ACL" if name.startswith(b"ACL.") else name

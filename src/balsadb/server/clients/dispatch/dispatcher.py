@@ -19,7 +19,7 @@ from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, Refusal, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.types import NO_NODE
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
@@ -27,7 +27,7 @@ from balsadb.server.clients.commands.config import events_of
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.context.client_state import ClientState, Interest, Replies
+from balsadb.server.clients.context.client_state import ClientState, Replies, TrackingState
 from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.context.replies import unknown_command, word
 from balsadb.server.clients.dispatch.command_group import CommandGroup
@@ -180,7 +180,7 @@ class Dispatcher:
         elif command.name in SUBSCRIBING or command.name in (b"QUIT", b"RESET"):
             self._local(group, command, argv)
         else:
-            refusal = Refusal(_ONLY_LISTENING % argv[0][:SHOWN_BYTES_MAX].lower())
+            refusal = ErrorReply(_ONLY_LISTENING % argv[0][:SHOWN_BYTES_MAX].lower())
             self.transactions.refuse(group, refusal, argv)
         return group
 
@@ -191,7 +191,7 @@ class Dispatcher:
         group.take(command, argv)
         group.waits, group.then = True, _as_it_is
 
-    def refuse(self, argv: list[bytes], refusal: Refusal) -> CommandGroup:
+    def refuse(self, argv: list[bytes], refusal: ErrorReply) -> CommandGroup:
         """Return the group of one command that its user may not run."""
         group = CommandGroup(self._state)
         if self._state.replies is not _ALL:
@@ -304,7 +304,7 @@ class Dispatcher:
         return run(self._state, self._view, argv)
 
     def _track(
-        self, group: CommandGroup, interest: Interest, commands: list[list[bytes]]
+        self, group: CommandGroup, interest: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
         """Note whether the keys are remembered that a group reads; returns the commands that this is true of.
 
@@ -343,7 +343,7 @@ class Dispatcher:
                 group.say(self._state, self._counts, SYNTAX_ERROR)
 
 
-def _refuse_once(argv: list[bytes]) -> Refusal | None:
+def _refuse_once(argv: list[bytes]) -> ErrorReply | None:
     """Return why a ONCE can't run, whatever the state is: it would be refused there, but in the log by then.
 
     And what is no command may be a password.

@@ -10,8 +10,8 @@ from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, Refused
-from balsadb.kv.protocol.reply import OK, QUEUED, NullArray, Refusal, Reply
+from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
+from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import events_of
 from balsadb.server.clients.commands.view import NodeView
@@ -41,13 +41,13 @@ WATCHED_KEYS_MAX: Final = 4_096
 WATCHED_BYTES_MAX: Final = 1024 * 1024
 """Bytes of these keys: they travel with the EXEC in its log entry."""
 
-_NESTED: Final = Refusal(b"ERR MULTI calls can not be nested")
-_DISCARD_WITHOUT: Final = Refusal(b"ERR DISCARD without MULTI")
-_ABORTED: Final = Refusal(b"EXECABORT Transaction discarded because of previous errors.")
-_NOT_IN_MULTI: Final = Refusal(b"ERR Command not allowed inside a transaction")
-_WATCH_INSIDE: Final = Refusal(b"ERR WATCH inside MULTI is not allowed")
-_TOO_MANY_WATCHED: Final = Refusal(b"ERR too many keys are watched; EXEC will do nothing")
-_MULTI_FULL: Final = Refusal(b"ERR transaction is too large")
+_NESTED: Final = ErrorReply(b"ERR MULTI calls can not be nested")
+_DISCARD_WITHOUT: Final = ErrorReply(b"ERR DISCARD without MULTI")
+_ABORTED: Final = ErrorReply(b"EXECABORT Transaction discarded because of previous errors.")
+_NOT_IN_MULTI: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
+_WATCH_INSIDE: Final = ErrorReply(b"ERR WATCH inside MULTI is not allowed")
+_TOO_MANY_WATCHED: Final = ErrorReply(b"ERR too many keys are watched; EXEC will do nothing")
+_MULTI_FULL: Final = ErrorReply(b"ERR transaction is too large")
 
 
 class Transaction:
@@ -113,14 +113,14 @@ class Transactions:
         """Take a command that stands inside of MULTI, or begins or ends one."""
         _AROUND_MULTI.get(command.name, Transactions._queue)(self, group, command, argv)
 
-    def refuse(self, group: CommandGroup, refusal: Refusal, argv: list[bytes]) -> None:
+    def refuse(self, group: CommandGroup, refusal: ErrorReply, argv: list[bytes]) -> None:
         """Answer a command with an error. An open MULTI fails by it, and ends if that was its EXEC."""
         if _is_exec(argv) or (lookup(argv[0]) is _ONCE and _is_exec(argv[4:])):
             # A client that does not look at errors must not queue what it means to run.
             self.end()
             if lookup(argv[0]) is not _ONCE:  # as Redis says it
                 why = refusal.text.removeprefix(b"ERR ")
-                refusal = Refusal(b"EXECABORT Transaction discarded because of: %b" % why)
+                refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
             self.current.failed = True
         group.say(self._state, self._counts, refusal)
@@ -161,7 +161,7 @@ class Transactions:
         elif command.subcommands:
             try:
                 subcommand_of(argv, command.subcommands)
-            except Refused as refused:
+            except CommandFailed as refused:
                 self.refuse(group, refused.refusal, argv)
                 return
         transaction.size += sum(map(len, argv))

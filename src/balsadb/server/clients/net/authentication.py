@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import Request
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.auth.passwords import DEFAULT, WRONG_PASSWORD
@@ -35,7 +35,7 @@ def log_in(
 
 
 def _checked(
-    connection: Client, registry: ClientRegistry, request: Request, login: Login, refusal: Refusal | None
+    connection: Client, registry: ClientRegistry, request: Request, login: Login, refusal: ErrorReply | None
 ) -> None:
     """Take what came of a log-in; a refused one changes nothing."""
     if connection.transport is None:

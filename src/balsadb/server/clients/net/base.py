@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.clients.context.client_state import ClientState
 
 
@@ -72,7 +72,7 @@ class Client:
         """Have the commands that follow taken as the connection's user may give them."""
         raise NotImplementedError
 
-    def unblock(self, refusal: Refusal | None = None) -> bool:
+    def unblock(self, refusal: ErrorReply | None = None) -> bool:
         """End the wait of the command under way, if it is one that waits; tell whether it was."""
         raise NotImplementedError
 

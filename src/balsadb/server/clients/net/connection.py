@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
@@ -23,7 +23,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.authentication import change_users, log_in
 from balsadb.server.clients.net.base import Client
-from balsadb.server.clients.net.input_buffer import WaitingInput
+from balsadb.server.clients.net.input_buffer import InputBuffer
 from balsadb.server.clients.net.memory_limit import PIPELINE_BYTES_MAX
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
@@ -100,7 +100,7 @@ class ClientConnection(Client):
         """The log-in that was last begun."""
         self._todo: list[list[bytes]] = []
         """Commands that were read and belong to a later group."""
-        self._late = WaitingInput()
+        self._late = InputBuffer()
         """While there is any, or anything in `_todo`, only a client that is behind is read."""
         self._gathered = 0
         """Bytes of it whose commands are in `_todo` and were not passed on yet."""
@@ -157,7 +157,7 @@ class ClientConnection(Client):
         """Log index of the newest write of the client that was answered; 0 for none."""
         return self._order.written
 
-    def unblock(self, refusal: Refusal | None = None) -> bool:
+    def unblock(self, refusal: ErrorReply | None = None) -> bool:
         """End the wait of the command under way, if it is one that waits; tell whether it was."""
         if self._replies.awaited is None or not self._replies.awaited[0].waits:
             return False

@@ -9,7 +9,7 @@ PIECE_BYTES: Final = 16 * 1024
 """Short pieces are put together up to this length: bytes that come one by one take no more memory so."""
 
 
-class WaitingInput:
+class InputBuffer:
     """A run of bytes that grows at its end and is taken from its front. No byte is moved more than twice."""
 
     __slots__ = ("_at", "_pieces", "length")

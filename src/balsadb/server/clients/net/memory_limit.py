@@ -27,7 +27,7 @@ GREAT_BYTES: Final = 64 * 1024
 are thousands of others."""
 
 
-class ClientBuffers:
+class ClientMemoryLimit:
     """Unfinished commands, input that waits, open MULTIs and unread replies of all clients."""
 
     def __init__(self, connections: Mapping[int, Client], scheduler: Scheduler) -> None:

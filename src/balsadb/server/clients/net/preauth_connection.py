@@ -12,7 +12,7 @@ import asyncio
 from typing import Final, cast
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import Refusal
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
@@ -20,7 +20,7 @@ from balsadb.server.auth.passwords import NO_USER, WRONG_PASSWORD
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, logged_in
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.login import Login
-from balsadb.server.clients.dispatch.acl_gate import Lock
+from balsadb.server.clients.dispatch.acl_gate import AuthGate
 from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.registry import ClientRegistry
 
@@ -74,7 +74,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._registry = registry
         self._logins = logins
         self._state = ClientState(0)
-        self._lock = Lock(self._state, registry.counts)
+        self._lock = AuthGate(self._state, registry.counts)
         self._parser = CommandParser(ARGUMENTS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX)
         self._data = b""
         """Input of which commands are left; the next one begins at `_at`."""
@@ -228,7 +228,7 @@ class LoginConnection(asyncio.BufferedProtocol):
             str(host), login.user, login.password, lambda refusal: self._checked(login, refusal)
         )
 
-    def _checked(self, login: Login, refusal: Refusal | None) -> None:
+    def _checked(self, login: Login, refusal: ErrorReply | None) -> None:
         """Take what came of a check, which may have been very quick."""
         transport = self._transport
         if transport is None:

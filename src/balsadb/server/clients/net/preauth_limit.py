@@ -10,7 +10,7 @@ STRANGERS_MIN: Final = 8
 """At least this many may be there at once, on a node with few places."""
 
 
-class Stranger(Protocol):
+class PreAuthConnection(Protocol):
     """A `login_connection.LoginConnection`."""
 
     checking: bool
@@ -18,18 +18,18 @@ class Stranger(Protocol):
     def drop(self) -> None: ...
 
 
-class Strangers:
+class PreAuthConnections:
     """The connections that have not logged in, the oldest first, within their share of the places."""
 
     def __init__(self, clients_max: int) -> None:
         self._max = max(STRANGERS_MIN, clients_max // SHARE)
-        self._connections: dict[Stranger, None] = {}
+        self._connections: dict[PreAuthConnection, None] = {}
 
     def __len__(self) -> int:
         """Return how many there are."""
         return len(self._connections)
 
-    def add(self, connection: Stranger, has_room: bool) -> bool:
+    def add(self, connection: PreAuthConnection, has_room: bool) -> bool:
         """Take one more, in place of the oldest one that says nothing if need be; False: there is no place.
 
         `has_room` tells whether all connections together, of clients as well, may be one more. Were the
@@ -43,7 +43,7 @@ class Strangers:
         self._connections[connection] = None
         return True
 
-    def discard(self, connection: Stranger) -> None:
+    def discard(self, connection: PreAuthConnection) -> None:
         """Forget one that has logged in or gone."""
         self._connections.pop(connection, None)
 

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import Refused
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.refusals import removed_refusal
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
@@ -20,14 +20,14 @@ from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.base import Client
-from balsadb.server.clients.net.memory_limit import ClientBuffers
-from balsadb.server.clients.net.preauth_limit import Strangers
+from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
+from balsadb.server.clients.net.preauth_limit import PreAuthConnections
 from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH, Scheduler
 from balsadb.server.clients.net.timeouts import Sweeper
-from balsadb.server.clients.services.hotkeys import Uses
+from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
-from balsadb.server.clients.services.read_barrier import Inquiry
+from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.clients.services.subscriptions import Subscriptions
 from balsadb.server.clients.services.tracking import Tracking
@@ -65,7 +65,7 @@ class ClientRegistry:
         self.logins = logins
         if logins is not None:
             logins.confirm = self.confirm
-        self.strangers = Strangers(clients_max)
+        self.strangers = PreAuthConnections(clients_max)
         self.clients_max = clients_max
         self._clients_per_address_max = clients_per_address_max
         self._users_max = max(1, clients_max - clients_max // DEFAULT_SHARE - 1)
@@ -80,11 +80,11 @@ class ClientRegistry:
         self._clock = clock
         self._connections: dict[int, Client] = {}
         self.scheduler = Scheduler(driver)
-        self.buffers = ClientBuffers(self._connections, self.scheduler)
+        self.buffers = ClientMemoryLimit(self._connections, self.scheduler)
         self.sweeper: Sweeper = Sweeper(
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
-        self._inquiries: list[Inquiry] = []
+        self._inquiries: list[ReadBarrier] = []
         """Questions of the node itself that this turn has answered."""
         self._marked: list[Client] = []
         self._time_due = True
@@ -96,7 +96,7 @@ class ClientRegistry:
         self.tracking = Tracking(self._push, self._find, self._may_see, self._replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_give, clock.wall_us)
-        self.uses = Uses()
+        self.uses = KeyFrequency()
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
@@ -137,9 +137,9 @@ class ClientRegistry:
         else:
             self._of_users.add(connection)
 
-    def confirm(self, done: Callable[[Refusal | None], None]) -> None:
+    def confirm(self, done: Callable[[ErrorReply | None], None]) -> None:
         """Call back when this node's state is at least as new as now, or with a refusal when it can't be."""
-        inquiry = Inquiry(done)
+        inquiry = ReadBarrier(done)
         self._replica.submit(inquiry.request, self._clock.monotonic_ms())
         self._driver.wake()
 
@@ -269,13 +269,13 @@ class ClientRegistry:
             elif connection is not None:
                 connection.drop()
 
-    def unblock(self, request: Request, refusal: Refusal | None) -> bool:
+    def unblock(self, request: Request, refusal: ErrorReply | None) -> bool:
         """End the wait of a command; tell whether it waited."""
         waited = self._replica.unblock(request, refusal)
         self._driver.wake()
         return waited
 
-    def unblock_client(self, client: int, refusal: Refusal | None) -> bool:
+    def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         """End the wait of a client's command; tell whether it waited."""
         connection = self._connections.get(client)
         return connection is not None and connection.unblock(refusal)
@@ -286,7 +286,7 @@ class ClientRegistry:
         index = 0 if connection is None else connection.written
         try:
             return self._replica.durability.count(argv, index)
-        except Refused as refused:
+        except CommandFailed as refused:
             return refused.refusal
 
     # --------------------------------------------------------- for the driver

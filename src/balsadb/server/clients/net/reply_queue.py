@@ -6,13 +6,13 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.request import Request
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.telemetry.counters import CommandCounts
 
-_REFUSAL: Final = Refusal  # an imported name is looked up each time, compiled or not
+_REFUSAL: Final = ErrorReply  # an imported name is looked up each time, compiled or not
 
 OUTPUT_BYTES_HIGH: Final = 128 * 1024
 """Bytes of replies that are encoded at a time; the others wait as references to values."""

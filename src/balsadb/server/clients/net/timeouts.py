@@ -8,7 +8,7 @@ from typing import Final
 
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.net.base import Client
-from balsadb.server.clients.net.memory_limit import ClientBuffers
+from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.scheduler import Scheduler
 from balsadb.server.runtime.memory import give_back
 from balsadb.server.runtime.periodic import Periodic
@@ -29,7 +29,7 @@ class Sweeper:
     def __init__(
         self,
         connections: Mapping[int, Client],
-        buffers: ClientBuffers,
+        buffers: ClientMemoryLimit,
         scheduler: Scheduler,
         replica: Replica,
         idle_ms_max: int,

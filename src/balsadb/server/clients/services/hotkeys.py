@@ -13,7 +13,7 @@ from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.errors import USES_NOT_COUNTED
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.state.session_record import ONCE_WORDS
+from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 
 KEYS_MAX: Final = 10_000
 """Keys of one generation. A count is forgotten when a whole generation passes without a use of its key."""
@@ -21,7 +21,7 @@ _LOOKS: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"T
 """Commands that are no use of a key: tools send them for all keys."""
 
 
-class Uses:
+class KeyFrequency:
     """The counts of one node, by the hash of database and key, so that long keys take no more memory."""
 
     def __init__(self) -> None:
@@ -38,8 +38,8 @@ class Uses:
         """Count the keys of commands that a client has given."""
         for argv in commands:
             command = lookup(argv[0])
-            if command is not None and command.name == b"ONCE" and len(argv) > ONCE_WORDS:
-                argv = argv[ONCE_WORDS:]
+            if command is not None and command.name == b"ONCE" and len(argv) > ONCE_ARGUMENTS:
+                argv = argv[ONCE_ARGUMENTS:]
                 command = lookup(argv[0])
             if command is None or command.name in _LOOKS or not command.check_arity(len(argv)):
                 continue

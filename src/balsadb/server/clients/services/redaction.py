@@ -10,7 +10,7 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS, EXEC, ONCE_EXEC
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.server.telemetry.counters import ASKED_AS
 
@@ -20,7 +20,7 @@ REDACTED: Final = b"(redacted)"
 def disclose(argv: Sequence[bytes]) -> list[bytes] | None:
     """Return a command without passwords, in the words of its client; None: it is none, and may be a
     password."""
-    words = [*argv[ASKED_WORDS:]] if argv[0] == ASKED else [*argv]
+    words = [*argv[RUN_AS_ARGUMENTS:]] if argv[0] == RUN_AS else [*argv]
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]

@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.reply import Publication, Push, Refusal, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -24,8 +24,8 @@ NODE_BYTES_MAX: Final = 128 * 1024 * 1024
 """The same for those of all clients."""
 SUBSCRIPTION_BYTES: Final = 320
 """What one takes besides its name."""
-_TOO_LARGE: Final = Refusal(b"ERR subscriptions take too much memory, of this client or of all")
-_TOO_MANY: Final = Refusal(b"ERR a client subscribes to %d channels at most" % CHANNELS_MAX)
+_TOO_LARGE: Final = ErrorReply(b"ERR subscriptions take too much memory, of this client or of all")
+_TOO_MANY: Final = ErrorReply(b"ERR a client subscribes to %d channels at most" % CHANNELS_MAX)
 
 
 class Kind(IntEnum):
@@ -67,7 +67,7 @@ class Subscriptions:
         """Of the patterns."""
         self._bytes = 0
         """What the subscriptions of all clients take."""
-        self.refusal: Refusal | None = None
+        self.refusal: ErrorReply | None = None
         """What new subscribers are told, once this node will never hear a message again."""
 
     def subscribe(self, client: ClientState, kind: Kind, names: Iterable[bytes]) -> list[Reply]:

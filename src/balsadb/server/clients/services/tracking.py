@@ -12,14 +12,14 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import ASKED, ASKED_WORDS
+from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Push, Reply
 from balsadb.raft.types import Index
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
 from balsadb.resp.encode import encode_reply
-from balsadb.server.clients.context.client_state import ClientState, Interest
+from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.settings import TRACKED_KEYS
 
 KEYS_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -46,13 +46,13 @@ class Tracking:
         `may_see` tells whether a client has a right to a key, and `switch` has changes told, or not any more.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
-        self._interests: dict[Interest, None] = {}
-        self._readers: dict[bytes, dict[Interest, Index]] = {}
+        self._interests: dict[TrackingState, None] = {}
+        self._readers: dict[bytes, dict[TrackingState, Index]] = {}
         """By key: the clients that have read it, with the changes up to which log index. Those of old
         interests are still there until the key changes."""
         self._bytes = 0
         """Of these keys."""
-        self._prefixes: dict[bytes, dict[Interest, None]] = {}
+        self._prefixes: dict[bytes, dict[TrackingState, None]] = {}
         self.keys_max = TRACKED_KEYS.default
         """The same for their number, by CONFIG SET; 0 for no other bound than that of the bytes."""
 
@@ -76,7 +76,7 @@ class Tracking:
         """How many prefixes clients have named."""
         return len(self._prefixes)
 
-    def begin(self, interest: Interest, prefixes: Sequence[bytes]) -> None:
+    def begin(self, interest: TrackingState, prefixes: Sequence[bytes]) -> None:
         """Tell a client of what it reads, or of all keys with some prefixes."""
         if not self._interests:
             self._switch(True)
@@ -114,7 +114,7 @@ class Tracking:
     def remember(self, requests: Sequence[Request]) -> None:
         """Note what was read, before `tell` is given the changes of the same turn."""
         for request in requests:
-            interest: Interest | None = request.tracker
+            interest: TrackingState | None = request.tracker
             if interest is None or interest.ended:
                 continue
             for key in keys_read(request):
@@ -134,7 +134,7 @@ class Tracking:
             for interest in self._forget(key):
                 self._send(interest, [key])
 
-    def _forget(self, key: bytes) -> list[Interest]:
+    def _forget(self, key: bytes) -> list[TrackingState]:
         self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(self._readers[key])
         return [interest for interest in self._readers.pop(key) if not interest.ended]
 
@@ -179,7 +179,7 @@ class Tracking:
                 if seen := [key for key in own if self._may_see(client, key)]:
                     self._send(interest, seen)
 
-    def _send(self, interest: Interest, keys: Sequence[bytes] | None) -> None:
+    def _send(self, interest: TrackingState, keys: Sequence[bytes] | None) -> None:
         """Send a client the keys that it must read again; None for all."""
         target: ClientState | None = interest.client
         if interest.redirect:
@@ -208,7 +208,7 @@ def _writer(change: Touched) -> ClientState | None:
 def keys_read(request: Request) -> Iterator[bytes]:
     """Yield the keys that a request's commands have read without changing them."""
     for argv in [*request.commands, *[argv for _, argv in request.reads]]:
-        words = argv[ASKED_WORDS:] if argv[0] == ASKED else argv
+        words = argv[RUN_AS_ARGUMENTS:] if argv[0] == RUN_AS else argv
         command = lookup(words[0])
         if command is None or command.kind is not Kind.READ or command.group == b"scripting":
             continue  # scripts need not read the keys that they are given

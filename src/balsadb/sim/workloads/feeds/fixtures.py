@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import Keyed, Pairs, Reply
+from balsadb.kv.protocol.reply import KeyedReply, Pairs, Reply
 
 DATABASE: Final = 3
 OTHER_DATABASE: Final = 4
@@ -48,5 +48,5 @@ def elements_in(reply: Reply) -> Iterator[bytes]:
     elif isinstance(reply, list | tuple):
         for item in reply:
             yield from elements_in(item)
-    elif isinstance(reply, Keyed | Pairs):
+    elif isinstance(reply, KeyedReply | Pairs):
         yield from elements_in(reply.pairs)  # type: ignore[arg-type]  # pairs are tuples

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.reply import NullArray, Refusal
+from balsadb.kv.protocol.reply import ErrorReply, NullArray
 from balsadb.raft.types import NodeId
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
@@ -107,7 +107,7 @@ class Waiter(Sleeper):
         """Take an element, or see whether the wait had to end without one."""
         assert request.replies is not None
         [reply] = request.replies
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             if reply.text.startswith(b"UNKNOWN"):
                 self.lost(request)
             elif not reply.text.startswith(REFUSED):

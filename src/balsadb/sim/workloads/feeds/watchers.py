@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import ASKED
-from balsadb.kv.protocol.reply import Refusal, Status
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.kv.state.change_feed import HISTORY_BYTES_MAX
 from balsadb.raft.types import Index
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
@@ -72,7 +72,7 @@ class Watcher(Sleeper):
         words = [b"CHANGES", self._prefix, b"$" if self._revision is None else b"%d" % self._revision]
         if self._revision is not None:
             words[1:1] = [b"BLOCK", b"%d" % self._rng.choice(TIMES_MS)]
-        sign = [ASKED, DEFAULT, b"0", b"%d" % DATABASE]
+        sign = [RUN_AS, DEFAULT, b"0", b"%d" % DATABASE]
         request = Request(ConnectionOrder(self), RequestKind.READ, [sign + words], (), 1, 0)
         request.waits = True
         return request
@@ -86,7 +86,7 @@ class Watcher(Sleeper):
         """Play the changes, or begin anew when they are not kept any more."""
         assert request.replies is not None
         [reply] = request.replies
-        if isinstance(reply, Refusal):
+        if isinstance(reply, ErrorReply):
             if found := _COMPACTED.fullmatch(reply.text):
                 self._begin_anew(int(found[1]))
             elif not reply.text.startswith(DEFINITE):

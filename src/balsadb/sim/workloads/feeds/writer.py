@@ -10,7 +10,7 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.reply import NullArray, Receipt, Refusal
+from balsadb.kv.protocol.reply import ErrorReply, NullArray, PublishCount
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
@@ -153,12 +153,12 @@ class Writer(Visitor):
         if not self.stopped and self._rng.random() < WAKING:
             self._rng.choice(self._others).wake()
         reply = request.replies[-1]
-        if isinstance(reply, Refusal | NullArray):
+        if isinstance(reply, ErrorReply | NullArray):
             self._withhold()
-            if not (isinstance(reply, Refusal) and reply.text.startswith(b"UNKNOWN")):
+            if not (isinstance(reply, ErrorReply) and reply.text.startswith(b"UNKNOWN")):
                 self._undone += self._elements
                 self.finish()
-        elif isinstance(reply, Receipt):
+        elif isinstance(reply, PublishCount):
             message = reply.message
             heard = sum(listener.concerns(message) for listener in self._listeners.at(self.server))
             if message.receivers != heard:
