@@ -1,6 +1,7 @@
 """All error replies that the source can send, found by walking through its code.
 
-An error reply is made in one of three ways: `ErrorReply(...)`, a bytes constant that begins with a minus and a
+An error reply is made in one of three ways: `ErrorReply(...)`, a bytes constant that begins with a minus and
+a
 word in capitals, or the text of the RESP parser's complaint. Where the text has holes (`%b`, `%d`), each is
 shown as an ellipsis.
 """

@@ -39,7 +39,7 @@ def test_what_would_make_the_server_close_the_connection_is_refused_before_it_is
         encode("SET", "k", bytes(ARGUMENT_BYTES_MAX + 1))
     with pytest.raises(UsageError, match=f"a command has at most {COMMAND_BYTES_MAX - ONCE_BYTES:,} bytes"):
         encode("MSET", "a", bytes(ARGUMENT_BYTES_MAX), "b", bytes(ARGUMENT_BYTES_MAX))
-    with pytest.raises(UsageError, match=f"at most {ARGUMENTS_MAX - ONCE_WORDS:,} arguments"):
+    with pytest.raises(UsageError, match=f"at most {ARGUMENTS_MAX - ONCE_ARGUMENTS:,} arguments"):
         encode("DEL", *["k"] * ARGUMENTS_MAX)
 
 

@@ -78,7 +78,8 @@ class Request:
         self.order = order
         self.kind = kind
         self.commands = commands
-        """Of a WRITE: what goes into the log (flat, see `kv.protocol.batch`). Of a read: the reads in order."""
+        """Of a WRITE: what goes into the log (flat, see `kv.protocol.batch`). Of a read: the reads in
+        order."""
         self.reads = reads
         """Of a WRITE: local slots (position in `commands`, command), ascending."""
         self.answers = answers

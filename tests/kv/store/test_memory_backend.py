@@ -1,4 +1,5 @@
-"""What is special about the base in memory; what it shares with RocksDB is in `storage/state/test_rocksdb.py`."""
+"""What is special about the base in memory; what it shares with RocksDB is in
+`storage/state/test_rocksdb.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What a start makes of a log and a state: each row of the table in `storage/directory/opening.py`, by its name."""
+"""What a start makes of a log and a state: each row of the table in `storage/directory/opening.py`, by its
+name."""
 
 from __future__ import annotations
 

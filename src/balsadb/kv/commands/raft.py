@@ -38,7 +38,8 @@ RAISE_LEVEL: Final = b"RAFT.LEVEL"
 
 
 def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.LEVEL level: from here on all members know it (`kv.protocol.features`). The leader alone puts it into
+    """RAFT.LEVEL level: from here on all members know it (`kv.protocol.features`). The leader alone puts it
+    into
     the log."""
     former, space.level = space.level, max(space.level, integer(argv[1]) or 0)
     if former < TYPES <= space.level:

@@ -302,7 +302,8 @@ for _name, _handler, _first, _since, _what in (
 
 
 def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
-    """Return a subcommand of SCRIPT or FUNCTION. Raises CommandFailed in a script, as Redis does: to read a text
+    """Return a subcommand of SCRIPT or FUNCTION. Raises CommandFailed in a script, as Redis does: to read a
+    text
     takes up to seconds, and no price of a command covers that."""
     if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
         raise CommandFailed(NOT_IN_SCRIPT)

@@ -19,7 +19,8 @@ EVICTED: Final = 1 << 9
 """Never happens here."""
 STREAM: Final = 1 << 10
 FOLLOWED: Final = 1 << 11
-"""No event: nodes keep what happens to keys for clients that follow changes (`kv.state.change_feed`). Redis has the
+"""No event: nodes keep what happens to keys for clients that follow changes (`kv.state.change_feed`). Redis
+has the
 letter for events of modules."""
 NEW: Final = 1 << 12
 MISS: Final = 1 << 13

@@ -419,7 +419,8 @@ class Keyspace(RecordSpace):
             raise CommandFailed(OVER_BUDGET)
 
     def collection(self, key: bytes, kind: int) -> Collection | None:
-        """Return the collection of a key to be read, or None. Raises CommandFailed when the key holds something
+        """Return the collection of a key to be read, or None. Raises CommandFailed when the key holds
+        something
         else."""
         if not self._overdue:
             value = self.records.value(self.name(key))

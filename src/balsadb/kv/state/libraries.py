@@ -57,7 +57,8 @@ class Libraries:
         return name, self.join([Library(source, is_legacy)], replace=True)
 
     def join(self, new: Sequence[Library], replace: bool) -> Libraries:
-        """Return all libraries and new ones, which may `replace` those of their names. Raises CommandFailed."""
+        """Return all libraries and new ones, which may `replace` those of their names. Raises
+        CommandFailed."""
         known = set() if replace else {one.name for one in self.kept}
         for library in new:
             if library.kept.name in known:

@@ -154,7 +154,8 @@ class Sessions:
         self.asker = b""
         """Name of the user whose commands run now; empty for `default`."""
         self.by_user = False
-        """True as soon as all members know shares, and sessions that end with their user (`kv.protocol.features`)."""
+        """True as soon as all members know shares, and sessions that end with their user
+        (`kv.protocol.features`)."""
         self._shares: dict[bytes, Share] = {}
         """Of the users that have sessions, without `default`."""
         self._now_ms = 0

@@ -1,6 +1,7 @@
 """One user, and what commands may ask about users.
 
-`kv.apply.acl` knows the table of all commands, and those know the keyspace. So keyspace and commands know users
+`kv.apply.acl` knows the table of all commands, and those know the keyspace. So keyspace and commands know
+users
 only by the protocols here. No call is slower for that: `kv.apply.acl` is not compiled.
 """
 

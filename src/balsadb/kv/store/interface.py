@@ -32,7 +32,8 @@ class Records:
         raise NotImplementedError
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but it may hold a header (`kv.store.headers`): no long value comes into memory for it."""
+        """Like `cell`, but it may hold a header (`kv.store.headers`): no long value comes into memory for
+        it."""
         raise NotImplementedError
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:

@@ -150,7 +150,8 @@ class Tree:
         return [key for keys, _ in self.chunks(start, count) for key in keys]
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
-        """Return the keys of items from a position on. Raises CommandFailed when no reply could hold the items."""
+        """Return the keys of items from a position on. Raises CommandFailed when no reply could hold the
+        items."""
         return self._range(start, count, False)[0]
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:

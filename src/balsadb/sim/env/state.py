@@ -58,7 +58,8 @@ def _closed(*_: object) -> NoReturn:
 
 
 class SimulatedState:
-    """The states of one machine, of which one counts, in the place of `storage.state.rocksdb.StateDirectory`."""
+    """The states of one machine, of which one counts, in the place of
+    `storage.state.rocksdb.StateDirectory`."""
 
     def __init__(
         self,

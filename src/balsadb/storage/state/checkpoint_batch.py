@@ -7,7 +7,8 @@ The event loop puts them together in slices, and a worker thread makes them coun
 Keys on disk begin with a byte that says what they are:
 
     d<key>   a record of database 0: revision, deadline if there is one, value
-    e<name>  one of another database, or a page of a collection; its name without the beginning (`kv.store.key_encoding`)
+    e<name>  one of another database, or a page of a collection; its name without the beginning
+    (`kv.store.key_encoding`)
     m        the bookkeeping
     s<id>    a session
     x<hint>  nothing: a hint, which is a deadline, big endian, and the key that is due then

@@ -8,7 +8,7 @@ told that it does not. Settings without any effect here are kept by `server.clie
 from __future__ import annotations
 
 from collections.abc import Callable
-from collections.abc import MapReply as AbstractMapping
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
@@ -34,7 +34,7 @@ from balsadb.server.clients.context.settings import (
 GLOBS_MAX: Final = 8
 """Patterns with special characters in one CONFIG GET. Plain names are looked up, and are not counted."""
 
-_FIXED: Final[AbstractMapping[bytes, bytes]] = {
+_FIXED: Final[Mapping[bytes, bytes]] = {
     # redis-benchmark prints these two; monitoring tools read the others. Durability is not a matter of
     # configuration here: every acknowledged write is synced on a majority.
     b"appendfsync": b"always",
@@ -55,7 +55,7 @@ class _Live(NamedTuple):
     set: Callable[[NodeView, int], None]
 
 
-_LIVE: Final[AbstractMapping[bytes, _Live]] = {
+_LIVE: Final[Mapping[bytes, _Live]] = {
     b"latency-monitor-threshold": _Live(
         Number(0),
         lambda view: view.registry.slow_log.latency.threshold_ms,

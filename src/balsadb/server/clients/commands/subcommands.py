@@ -1,6 +1,7 @@
 """Commands with subcommands: one way to look them up, check them and print their help.
 
-What subcommands there are, and with how many words, stands in the command table (`kv.commands.table`) with everything
+What subcommands there are, and with how many words, stands in the command table (`kv.commands.table`) with
+everything
 else that COMMAND tells. A `Family` (CLIENT, CLUSTER, COMMAND, CONFIG, RAFT) joins it to the handlers.
 """
 

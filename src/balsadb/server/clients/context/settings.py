@@ -78,7 +78,8 @@ class Choice:
 Setting: TypeAlias = Number | Choice
 
 TRACKED_KEYS: Final = Number(1_000_000)
-"""`tracking-table-max-keys`, which has an effect (`server.clients.services.tracking`), as the next ones have."""
+"""`tracking-table-max-keys`, which has an effect (`server.clients.services.tracking`), as the next ones
+have."""
 SLOWER_THAN_US: Final = Number(10_000, least=-1)
 """`slowlog-log-slower-than`."""
 SLOW_COMMANDS: Final = Number(128)

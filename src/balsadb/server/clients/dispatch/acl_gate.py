@@ -1,7 +1,8 @@
 """What stands between a connection's input and its dispatcher, where users have rights.
 
 Commands of `default`, who may do everything, go to the dispatcher itself, so that this costs nothing then.
-Those of other users pass a `AclGate`, and before the log-in there is a `AuthGate`. Nothing is asked per command,
+Those of other users pass a `AclGate`, and before the log-in there is a `AuthGate`. Nothing is asked per
+command,
 and the dispatcher with its MULTI and WATCH stays the same when the user changes.
 """
 
