@@ -36,7 +36,9 @@ CLASSES = {row[0]: row[2:] for row in tables("Classes")}
 def is_local(text):
     """True for errors of commands about a node or the cluster, which no session holds."""
     return all(
-        name.startswith(("server/clients/commands/", "server/clients/subscriptions", "replica/changes"))
+        name.startswith(
+            ("server/clients/commands/", "server/clients/services/subscriptions", "replica/changes")
+        )
         for name in sent_errors()[text]
     )
 
@@ -107,17 +109,17 @@ def what_is_done_after(text, after_an_open_one):
 
 def test_the_walk_finds_errors_in_all_their_forms():
     source = """
-A = Refusal(b"ERR a")
-def f(x): return Refusal(text=b"ERR b %b of %d" % x)
+A = ErrorReply(b"ERR a")
+def f(x): return ErrorReply(text=b"ERR b %b of %d" % x)
 B = b"ERR c " + x
-C = Refusal(B)
+C = ErrorReply(B)
 def g():
     text = b"ERR f"
-    return Refusal(text)
+    return ErrorReply(text)
 def h():
     text = b"ERR g"
-    return Refusal(text.translate(table) + str(h).encode())
-def i(): return Refusal(f"ERR {h} h".encode())
+    return ErrorReply(text.translate(table) + str(h).encode())
+def i(): return ErrorReply(f"ERR {h} h".encode())
 transport.write(b"-ERR d\\r\\n")
 self.error = b"e: " + problem
 """

@@ -8,6 +8,7 @@ from balsadb.client.encoding import (
     COMMAND_BYTES_MAX,
     CONNECTION_STATE,
     NODE_COMMANDS,
+    ONCE_ARGUMENTS,
     ONCE_BYTES,
     READS,
     Kind,

@@ -248,7 +248,7 @@ class TestOnce:
         assert timed.do(f"ONCE {ids[-1]} 1 1 INCR n") == 2
 
     def test_what_an_entry_has_no_room_for_leaves_its_number_free(self, timed, monkeypatch):
-        for module in ("keyspace", "execution"):
+        for module in ("state.keyspace", "apply.execution"):
             monkeypatch.setattr(f"balsadb.kv.{module}.CHANGE_BYTES_MAX", 1_000)
         id = timed.open()
         first, second = timed.batch(

@@ -145,7 +145,7 @@ FEED_BUGS = (
         "S4",
         10,
         (
-            "kv.state.change_feed:History.behind",
+            "kv.state.change_feed:ChangeFeed.behind",
             "bisect_right(self._indexes, index,",
             "bisect_right(self._indexes, index - 1,",
         ),
@@ -155,7 +155,7 @@ FEED_BUGS = (
         "a revision is found too old one change late",
         "S4",
         40,
-        ("kv.state.change_feed:History.reaches", "self.oldest", "self.oldest - 1"),
+        ("kv.state.change_feed:ChangeFeed.reaches", "self.oldest", "self.oldest - 1"),
         focus=CALM,
     ),
     mutant(

@@ -167,7 +167,7 @@ TLS = (
     guard(
         "a client does not look at the name of the server",
         "client/test_tls.py::test_a_server_whose_certificate_has_another_name_is_not_believed",
-        ("tls:calling_context", "context.check_hostname = check_name", "context.check_hostname = False"),
+        ("util.tls:calling_context", "context.check_hostname = check_name", "context.check_hostname = False"),
     ),
     guard(
         "new certificates that are of no use take the place of good ones",
@@ -190,12 +190,16 @@ TLS = (
     guard(
         "a world-readable password file is accepted",
         "test_password_file.py::test_a_world_readable_or_group_writable_file_is_refused_with_the_remedy",
-        ("text_file:check_private", "if mode & (stat.S_IROTH | stat.S_IWOTH | stat.S_IWGRP):", "if False:"),
+        (
+            "util.text_file:check_private",
+            "if mode & (stat.S_IROTH | stat.S_IWOTH | stat.S_IWGRP):",
+            "if False:",
+        ),
     ),
     guard(
         "a password may be a whole file",
         "test_password_file.py::test_what_is_no_password_is_refused_and_not_shown",
-        ("password_file:read_password", "if len(password) > PASSWORD_BYTES_MAX:", "if False:"),
+        ("util.password_file:read_password", "if len(password) > PASSWORD_BYTES_MAX:", "if False:"),
     ),
 )
 

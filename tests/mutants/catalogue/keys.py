@@ -80,7 +80,7 @@ KEYS = (
         "R3",
         f"{_FOLLOWING}::test_a_client_hears_of_its_keys_alone_in_the_order_of_the_log",
         (
-            "kv.state.change_feed:History.behind",
+            "kv.state.change_feed:ChangeFeed.behind",
             "bisect_right(self._indexes, index,",
             "1 + bisect_right(self._indexes, index,",
         ),
@@ -90,7 +90,7 @@ KEYS = (
         "R3",
         f"{_FOLLOWING}::test_changes_that_are_gone_are_not_passed_over_in_silence",
         (
-            "kv.state.change_feed:History._drop",
+            "kv.state.change_feed:ChangeFeed._drop",
             "self.oldest, self._changes[gone] = self._indexes[gone], []",
             "pass",
         ),

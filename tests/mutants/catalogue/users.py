@@ -77,7 +77,7 @@ USERS = (
         "any user may change the members",
         "S7",
         "server/clients/test_acl_gate.py::test_what_does_not_go_through_the_state_machine_is_refused_here",
-        ("server.clients.dispatch.acl_gate:Guard.sort", "account.refuse(argv)", "None"),
+        ("server.clients.dispatch.acl_gate:AclGate.sort", "account.refuse(argv)", "None"),
     ),
     scripted(
         "a log-in is decided by a state that lags",
@@ -143,7 +143,7 @@ USERS = (
         "a deleted user keeps the connection",
         "S7",
         "server/clients/test_acl_gate.py::test_a_user_who_is_gone_loses_the_connection_with_the_next_command",
-        ("server.clients.dispatch.acl_gate:Guard.sort", "group.closing = True", "pass"),
+        ("server.clients.dispatch.acl_gate:AclGate.sort", "group.closing = True", "pass"),
     ),
     scripted(
         "the operator can be locked out by a command",
