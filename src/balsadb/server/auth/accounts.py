@@ -1,7 +1,7 @@
-"""Log-ins to a node: `default` has the node's own password, the others are replicated users.
+"""A node's accounts: `default` has the node's own password, the others are replicated users.
 
-`default` may do everything, and stays the operator's way in whatever happens to the users. Without a password
-file every client is `default` until it logs in as another user.
+`default` may do everything, so the operator can log in whatever happens to the other users. Without a
+password file every client is `default` until it logs in as another user.
 """
 
 from __future__ import annotations
@@ -17,34 +17,34 @@ from balsadb.server.auth.passwords import ANY, DEFAULT, hash_password
 from balsadb.server.peers.admission import Admission
 
 Identity: TypeAlias = tuple[bytes, int]
-"""A user's name, and the log index at which that user was made; 0 for `default`."""
+"""A user's name and the log index at which that user was created; 0 for `default`."""
 
 
 class Accounts:
-    """The users and their rights. All of it is quick, and is asked in the event loop."""
+    """The users and their permissions. The methods are fast enough to call on the event loop."""
 
     def __init__(self, password: bytes | None = None) -> None:
-        """`password` is that of `default`; None: it needs none. Takes as long as a look at a password."""
+        """`password` is that of `default`; None if it needs none. Slow, because it hashes the password."""
         # The password itself is not kept.
         self._hashes = () if password is None else (hash_password(password),)
         self.open = password is None
         """True when a new connection is `default` without a password."""
         self.users = Users()
-        """Those of the state machine, as soon as there is one."""
+        """The state machine's users, once `serve` was called."""
         self._replica: Replica | None = None
         self._admission: Admission | None = None
 
     def serve(self, replica: Replica, admission: Admission) -> None:
-        """Go by the users of a replica from now on."""
+        """Use the users of this replica from now on."""
         self._replica, self.users, self._admission = replica, replica.machine.users, admission
 
     @property
     def older_member(self) -> NodeId | None:
-        """Return a member whose version knows no users, or None: they can't be changed while there is one."""
+        """A member whose version predates users, or None. Users can't be changed while there is one."""
         return None if self._admission is None else self._admission.older_member()
 
     def hashes(self, user: bytes) -> Sequence[bytes]:
-        """Return the passwords that let a user in, as they are kept; `ANY` when all do."""
+        """Return a user's stored password hashes; `ANY` if every password is accepted."""
         if user == DEFAULT:
             return self._hashes
         account = self.users.get(user)
@@ -53,8 +53,7 @@ class Accounts:
         return ANY if account.user.nopass else account.user.passwords
 
     def identify(self, user: bytes) -> Identity:
-        """Return the present user of a name, for a client that has just logged in. A later user of the name
-        is another one."""
+        """Return the identity of the user who has this name now; a later user of that name gets another."""
         account = self.users.get(user)
         return user, 0 if account is None else account.user.born
 
@@ -65,5 +64,5 @@ class Accounts:
 
     @property
     def salt(self) -> bytes:
-        """What the salts of the users' passwords are made of; empty: it can't be known yet."""
+        """The per-cluster value from which password salts are derived; empty until it is known."""
         return self.users.salt or (b"" if self._replica is None else self._replica.configuration.cluster_id)

@@ -1,4 +1,4 @@
-"""Who has logged in to the dashboard of this node: random tokens, kept in memory alone."""
+"""The dashboard's login sessions on this node: random tokens, kept only in memory."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ from typing import Final
 from balsadb.server.auth.accounts import Identity
 
 SESSION_SECONDS: Final = 8 * 3600
-"""How long a log-in lasts, used or not."""
+"""Lifetime of a session, whether it is used or not."""
 SESSIONS_MAX: Final = 64
-"""With one more the oldest of the user who has the most is ended: so no user keeps another one out."""
+"""Beyond this the oldest session of the user with the most is ended, so no user can lock another out."""
 
 
 class Sessions:
     """The sessions of one node."""
 
     def __init__(self, now: Callable[[], float], passwords: Callable[[bytes], Sequence[bytes]]) -> None:
-        """`now` is a monotonic clock, in seconds; `passwords` returns those of a user, as they are kept."""
+        """`now` is a monotonic clock in seconds; `passwords` returns a user's password hashes."""
         self._now = now
         self._passwords = passwords
         self._sessions: dict[str, tuple[Identity, Sequence[bytes], float]] = {}
-        """By token, oldest first: whose it is, the user's passwords then, and when it ends."""
+        """By token, oldest first: the user, their password hashes at login, and the expiry time."""
 
     def __len__(self) -> int:
-        """Return how many there are."""
+        """Return the number of sessions."""
         return len(self._sessions)
 
     def begin(self, who: Identity) -> str:
@@ -39,9 +39,9 @@ class Sessions:
         return token
 
     def find(self, token: str) -> Identity | None:
-        """Return whose session it is, or None: it has ended, or never was.
+        """Return the user of a session, or None if it has expired or never existed.
 
-        Other passwords end it, so that they keep out a program that has got hold of its token.
+        Changing the user's passwords ends the session, so that it also revokes a stolen token.
         """
         if token not in self._sessions:
             return None

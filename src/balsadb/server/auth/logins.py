@@ -1,18 +1,18 @@
-"""Checking passwords without stopping the node: in threads, few at a time, and not as often as one likes.
+"""Checks passwords without blocking the node: in threads, a few at a time, and rate-limited.
 
-    1. A pair of name and password that was right before is known by a fast keyed hash and costs 3 us. So it
-       is cheap when hundreds of clients come back at once.
-    2. A pair that is being checked already is not checked twice: all clients that gave it get that answer.
-    3. Otherwise it waits for a thread. Few may wait, fewer from one address, and an address that has sent
-    many wrong ones has to wait before it may try again. Further clients are told to try again.
-    4. A wrong one is answered late.
-    5. Before a user other than `default` is looked up, this node's state is brought up to date by a read: a
-       password that was set or taken away on another node counts here at once. `default` needs no cluster.
+    1. Credentials that were verified before are found in a cache by a fast keyed hash, in 3 us. So it is
+       cheap when hundreds of clients reconnect at once.
+    2. Credentials that are already being checked are not checked twice: all their clients share the result.
+    3. Any other check is queued for a thread. The queue is short, shorter still per address, and an address
+       with many failures must wait before it may try again. Clients beyond these limits get TRYAGAIN.
+    4. The reply to a wrong password is delayed.
+    5. Before a user other than `default` is looked up, a read barrier brings this node up to date, so that a
+       password set or removed on another node takes effect here immediately. `default` needs no quorum.
 
-Why 1 is safe: only pairs that were found right are in it, so a wrong guess is never answered from it. Its key
-is random and dies with the process, so its hashes are of no use outside. A program that can read the memory
-of this process sees the passwords themselves. And an entry counts only as long as the kept password it was
-checked against is one of its user's.
+The cache in 1 is safe: it holds only credentials that were verified, so it never answers a wrong guess. Its
+key is random and lives only as long as the process, so its hashes are useless elsewhere, and a program that
+can read the process's memory sees the passwords anyway. An entry is valid only while the user still has the
+password hash that it was verified against.
 """
 
 from __future__ import annotations
@@ -37,28 +37,28 @@ from balsadb.server.telemetry.event_log import event_log
 CHECKS_MAX: Final = 2
 """Passwords checked at the same time, each in a thread of its own with 16 MiB."""
 WAITING_MAX: Final = 64
-"""Passwords that wait for a thread: about four seconds' work. One more is refused."""
+"""Limit on the checks queued for a thread: about four seconds of work."""
 WAITING_PER_ADDRESS_MAX: Final = 8
-"""The same from one address, those being checked included."""
+"""Limit on the checks from one address, queued or running."""
 FAILURE_SECONDS: Final = 0.25
 """Delay of the answer to a wrong password."""
 FAILURES_PER_CONNECTION_MAX: Final = 3
 """After this many wrong passwords a connection is closed."""
 FAILURES_PER_ADDRESS_MAX: Final = 10
 FAILURES_SECONDS: Final = 10.0
-"""After this many wrong passwords within this time, only known ones are taken from an address until it has
-passed: at most one guess a second. Short, because other clients at that address may be honest and not known
-yet."""
+"""After this many wrong passwords within this period, an address can use only cached credentials until the
+period ends: at most one guess a second. The period is short because legitimate clients that are not cached
+yet may share the address."""
 ADDRESSES_MAX: Final = 4096
-"""Addresses with failures that are remembered; past it the oldest one is forgotten."""
+"""Addresses whose failures are remembered; beyond this the oldest is forgotten."""
 KNOWN_MAX: Final = 1024
-"""Right pairs that are remembered; past it the oldest one has to be checked again."""
+"""Size of the cache of verified credentials; beyond it the oldest entry is evicted."""
 REPORT_SECONDS: Final = 60.0
 """How often wrong passwords are reported on standard error, at most."""
 ID_SECONDS: Final = 0.02
 ID_LOOKS_MAX: Final = 50
-"""How often, and how many times, it is looked whether a new cluster has its id, of which salts are made. It
-has one right after its first election."""
+"""Interval and number of polls for a new cluster's id, from which salts are derived. A cluster gets its id
+right after its first election."""
 
 _TOO_MANY: Final = ErrorReply(b"TRYAGAIN too many passwords are being checked; nothing was done")
 _TOO_OFTEN: Final = ErrorReply(b"TRYAGAIN too many wrong passwords came from this address; nothing was done")
@@ -69,11 +69,11 @@ _NO_CLUSTER: Final = ErrorReply(
 )
 
 Done: TypeAlias = Callable[[ErrorReply | None], None]
-"""Is told None when the password was right."""
+"""Called with None if the password was correct, else with the error reply."""
 
 
 class Attempt:
-    """A client that waits for an answer."""
+    """One client's pending login."""
 
     __slots__ = ("done", "party")
 
@@ -94,7 +94,7 @@ class Attempt:
 
 
 class _Check:
-    """One pair that waits or is being checked, and all clients that gave it."""
+    """One queued or running check of a name and password, with all the clients that sent them."""
 
     __slots__ = ("attempts", "key", "party", "password", "user")
 
@@ -115,18 +115,18 @@ class Logins:
         self._threads = ThreadPoolExecutor(CHECKS_MAX, thread_name_prefix="password")
         self._key = os.urandom(32)
         self._known: dict[bytes, bytes] = {}
-        """Of each right pair the kept password that it was checked against."""
+        """The cache: for the keyed hash of verified credentials, the password hash that they matched."""
         self._checks: dict[bytes, _Check] = {}
         self._waiting: deque[_Check] = deque()
         self._running = 0
         self._asking = 0
-        """Checks that wait for this node's state to be confirmed."""
+        """Number of checks that wait for a read barrier."""
         self.confirm: Callable[[Done], None] = lambda done: done(None)
-        """Calls back when this node's state is as new as now, or says why not. Set by the registry."""
+        """Runs a read barrier and calls back with None or an error reply. Set by the registry."""
         self._parties: dict[str, int] = {}
         """How many checks there are for each address."""
         self._failures: dict[str, tuple[int, float]] = {}
-        """Of each address the wrong passwords, and when they are forgotten."""
+        """For each address, the number of wrong passwords and when that count expires."""
         self._reported = 0
         """Wrong passwords since the last report."""
         self._last_party = ""
@@ -140,7 +140,7 @@ class Logins:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def log_in(self, address: str, user: bytes, password: bytes, done: Done) -> Attempt:
-        """Have a pair checked; `address` is the client's. `done` may be called before this returns."""
+        """Start checking credentials from a client's `address`. `done` may be called before this returns."""
         attempt = Attempt(_party(address), done)
         key = hmac.digest(self._key, b"%d:%b:%b" % (len(user), user, password), "sha256")
         if user == DEFAULT and self._is_known(key, user):
@@ -166,12 +166,12 @@ class Logins:
         return attempt
 
     def _is_known(self, key: bytes, user: bytes) -> bool:
-        """Tell whether a pair was right before and still is."""
+        """Return whether credentials are in the cache and still valid."""
         hashes = self.accounts.hashes(user)
         return hashes is ANY or self._known.get(key) in hashes
 
     def _confirmed(self, check: _Check, refusal: ErrorReply | None) -> None:
-        """Look a replicated user up, now that this node knows what the cluster knows."""
+        """Continue the check of a replicated user, now that this node's copy of the users is current."""
         self._asking -= 1
         if refusal is None and not self._is_known(check.key, check.user):
             self._waiting.append(check)
@@ -182,7 +182,7 @@ class Logins:
             attempt.answer(refusal)
 
     async def check(self, address: str, user: bytes, password: bytes) -> ErrorReply | Identity:
-        """Check a pair, for callers that can wait; return whose it is, as of the moment of the answer."""
+        """Check credentials for an async caller; return the user's identity as of the end of the check."""
         answer: asyncio.Future[ErrorReply | Identity] = self._loop.create_future()
         attempt = self.log_in(
             address, user, password, lambda why: answer.set_result(why or self.accounts.identify(user))
@@ -214,7 +214,7 @@ class Logins:
             done(make_loggable(argv, self.accounts))
 
     def _refuse(self, party: str, user: bytes) -> ErrorReply | None:
-        """Say why a pair from an address may not be checked now, or None."""
+        """Return the error if a rate limit forbids a check from this address now, else None."""
         failures, until = self._failures.get(party, (0, 0.0))
         if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:
             return _TOO_OFTEN
@@ -227,7 +227,7 @@ class Logins:
         while self._waiting and self._running < CHECKS_MAX:
             check = self._waiting.popleft()
             if not any(attempt.done for attempt in check.attempts):
-                self._forget(check)  # they have all gone
+                self._forget(check)  # all of its clients have gone
                 continue
             self._running += 1
             hashes = self.accounts.hashes(check.user)
@@ -276,7 +276,7 @@ class Logins:
             self._report(attempt.party)
 
     def _report(self, party: str) -> None:
-        """Tell the operator, without the name: people put passwords there by mistake."""
+        """Count a failure for the log. The user name is left out: people type passwords there by mistake."""
         self._reported += 1
         self._last_party = party
         self._reporting.start()
@@ -290,12 +290,12 @@ class Logins:
 
 
 def _result(ended: asyncio.Future[Loggable]) -> Loggable:
-    """Return what came of hashing; it fails when there is no memory for it."""
+    """Return the result of hashing, which fails when memory runs out."""
     return _NOT_CHECKED if ended.cancelled() or ended.exception() is not None else ended.result()
 
 
 def _party(host: str) -> str:
-    """Return what counts as one address: a machine has a whole network of IPv6 addresses to choose from."""
+    """Return the unit of rate limiting: an IPv4 address or an IPv6 /64, as one host can use a whole /64."""
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:

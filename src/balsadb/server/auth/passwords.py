@@ -1,13 +1,13 @@
-"""Passwords as they are kept.
+"""Password hashing.
 
-A password is kept as `scrypt:<salt>:<hash>`, both in hexadecimal. scrypt is slow on purpose, 58 ms and 16 MiB
-for one look, so that a stolen hash is of little use; what keeps a flood of log-ins from costing a node its
-time is in `logins.py`.
+A password is stored as `scrypt:<salt>:<hash>`, both in hexadecimal. scrypt is slow on purpose, 58 ms and 16
+MiB per hash, so that a stolen hash is of little use. `logins.py` keeps a flood of logins from using up the
+node's CPU.
 
-What is hashed is the SHA-256 of the password, because that is what Redis keeps: so the `#hash` of a Redis
-user can be taken over. The salt of a replicated user's passwords follows from the user's name and from
-something that each cluster has for itself. So all nodes hash a password alike, and can take one away or see
-that it is there; and a table of hashes is of use for one user of one cluster at most.
+The input to scrypt is the password's SHA-256, because that is what Redis stores: so the `#hash` of a Redis
+user can be imported. A replicated user's salt is derived from the user's name and a per-cluster value. So all
+nodes compute the same hash for a password and can find or remove it, and a precomputed table is useful
+against at most one user of one cluster.
 """
 
 from __future__ import annotations
@@ -26,27 +26,27 @@ DEFAULT: Final = b"default"
 NO_USER: Final = b""
 """The user of a connection that has not logged in."""
 ANY: Final = (b"*",)
-"""Stands for the hashes of a user that may log in with any password."""
+"""Stands in for the hashes of a `nopass` user, who may log in with any password."""
 
 SCRYPT_N: Final = 1 << 14
 SCRYPT_R: Final = 8
 SCRYPT_P: Final = 1
-"""Measured on one core of a small server: 58 ms, 16 MiB. Twice the work is 138 ms, which clients would feel
-when a whole fleet of them comes back to a node that has just started."""
+"""Measured on one core of a small server: 58 ms and 16 MiB. Doubling N takes 138 ms, which clients would
+notice when many of them reconnect to a restarted node."""
 SALT_BYTES: Final = 16
 HASH_BYTES: Final = 32
 _MEMORY_MAX: Final = 64 * 1024 * 1024
-"""More than the work takes, less than would hurt; OpenSSL's own bound is close to what it takes."""
+"""Memory limit for scrypt, with headroom: OpenSSL's default is close to what these parameters need."""
 _PREFIX: Final = b"scrypt"
 
 
 def hash_password(password: bytes, salt: bytes | None = None) -> bytes:
-    """Return a password in the form in which it is kept, with a random salt unless there is one. Slow."""
+    """Return a password's stored form, with a random salt unless one is given. Slow."""
     return hash_digest(digest_of(password), os.urandom(SALT_BYTES) if salt is None else salt)
 
 
 def hash_digest(digest: bytes, salt: bytes) -> bytes:
-    """Return the same for a password of which only the SHA-256 is known, in hexadecimal as Redis keeps it."""
+    """Return the stored form of a password, given its SHA-256 in hexadecimal as Redis stores it."""
     return b"%b:%b:%b" % (_PREFIX, salt.hex().encode(), _scrypt(digest, salt).hex().encode())
 
 
@@ -61,17 +61,17 @@ def salt_of(user: bytes, cluster_salt: bytes) -> bytes:
 
 
 def matching(password: bytes, hashes: Sequence[bytes]) -> bytes | None:
-    """Return the hash that a password belongs to, or None. Slow; made for a thread of its own.
+    """Return the hash that a password matches, or None. Slow, so call it in a thread.
 
-    Without a hash to compare with it does the work of one, and all are compared whatever comes of the first.
-    So how long it takes tells nothing of whether there is such a user.
+    With no hashes it still computes one, and it compares all of them even after a match. So its timing does
+    not reveal whether the user exists.
     """
     found: bytes | None = None
     digest = digest_of(password)
     hashed: dict[bytes, bytes] = {}
     for kept in hashes or (_DUMMY_HASH,):
         salt = kept.split(b":")[1]
-        if salt not in hashed:  # those of a user have one salt as a rule, and so take one look together
+        if salt not in hashed:  # a user's hashes normally share a salt, so scrypt runs once
             hashed[salt] = hash_digest(digest, bytes.fromhex(salt.decode()))
         if hmac.compare_digest(hashed[salt], kept) and hashes:
             found = kept
@@ -85,4 +85,4 @@ def _scrypt(digest: bytes, salt: bytes) -> bytes:
 
 
 _DUMMY_HASH: Final = b"%b:%b:%b" % (_PREFIX, b"00" * SALT_BYTES, b"00" * HASH_BYTES)
-"""Compared with where there is no user or no password, so that this takes as long."""
+"""Used when there is no user or no password, so that the check takes just as long."""

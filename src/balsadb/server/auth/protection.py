@@ -1,8 +1,8 @@
 """Protected mode: a node that other machines can reach without authentication does not start.
 
 A client of an open client port can read and change everything, and one of an open peer port can rewrite the
-database. On loopback that is only this machine. Beyond it a node demands to be told how it knows its peers
-and its clients, or that its network is closed.
+database. On loopback only this machine can connect. On any other address a node must be configured to
+authenticate its peers and clients, or be told that its network is private.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def knows_peers(config: ServeConfig) -> bool:
 
 
 def knows_clients(config: ServeConfig) -> bool:
-    """Tell whether clients must prove something: by a certificate, or by a password."""
+    """Tell whether clients must authenticate, by certificate or by password."""
     return config.client_certificates == "yes" or _has_passwords(config)
 
 

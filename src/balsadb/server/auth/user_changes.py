@@ -1,9 +1,9 @@
-"""ACL SETUSER and DELUSER on their way into the log: no password gets there, only its hash.
+"""Prepares ACL SETUSER and DELUSER for the log, which gets only the hashes of passwords.
 
-The node that a client is connected to hashes, in a thread, so that nothing but the hash reaches the log, the
-other nodes and the disk. Nor does a word that means nothing: it may be a password without its `>`. The salt
-follows from the user's name (`passwords.salt_of`): `<password` and `!hash` name the same bytes as the
-`>password` or `#hash` before them did, on whatever node.
+The node that the client is connected to hashes in a thread, so that no password reaches the log, the other
+nodes or the disk. Nor does an invalid argument: it might be a password without its `>`. The salt is derived
+from the user's name (`passwords.salt_of`), so on any node `<password` and `!hash` yield the same bytes as the
+earlier `>password` or `#hash`.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 
 Loggable: TypeAlias = list[bytes] | Status | ErrorReply
-"""What goes into the log, or the answer when nothing does."""
+"""The command for the log, or the reply if nothing is to be logged."""
 HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
 """Passwords in one ACL SETUSER: enough to replace all that a user has."""
 
 _SIGNS: Final = {b">": b"#", b"<": b"!", b"#": b"#", b"!": b"!"}
 _PATTERN_SIGNS: Final = (b"~", b"%", b"&")
 _SHOWN: Final = (b"+", b"-", b"(", *_PATTERN_SIGNS)
-"""How words begin that are no passwords, so that errors may repeat them."""
+"""Prefixes of arguments that are not passwords, so that errors may quote them."""
 _BLANKS: Final = (b" ", b"\t", b"\n", b"\v", b"\f", b"\r", b"\0")
-"""As Redis refuses them."""
+"""Bytes that Redis rejects in a pattern."""
 _OPERATOR: Final = frozenset({b"on", b"~*", b"&*", b"+@all"})
-"""What holds of `default` in any case, and stands in its line of ACL LIST."""
+"""The rules that `default` always has, as ACL LIST shows them."""
 _NEW_USER: Final = User(b"anybody", 0)
 _HEX: Final = frozenset(b"0123456789abcdef")
 _DIGEST_BYTES: Final = 64
@@ -82,12 +82,12 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
 
 
 def _is_name(name: bytes, users: Users) -> bool:
-    """Tell whether a word may be the name of a user, and not a password in the wrong place."""
+    """Return whether an argument may be a user name rather than a misplaced password."""
     return is_user_name(name) and (name[:1] not in _SIGNS or users.get(name) is not None)
 
 
 def _plain(modifier: bytes) -> list[bytes] | ErrorReply:
-    """Return what goes into the log for a word that is about no password, or why nothing does."""
+    """Return the log's form of an ACL rule that is not a password, or the error if it is invalid."""
     if is_void(modifier):
         return []
     if modifier[:1] in _PATTERN_SIGNS:

@@ -6,5 +6,5 @@ commands/  the commands that a node answers without the log
 services/  subscriptions, tracking, MONITOR, the slow log
 context/   the state of one connection
 
-Each imports only those below it.
+Each package imports only those listed below it.
 """

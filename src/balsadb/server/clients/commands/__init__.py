@@ -1,13 +1,12 @@
-"""Commands that a node answers alone, without the log.
+"""Commands that a node answers locally, without the log.
 
 Most commands read or change the database and belong to `kv`. The ones here are about the connection
 (`connection.py`, `client.py`), the server as tools see it (`config.py`, `info.py`, `command.py`), the
 cluster as Redis clients see it (`cluster.py`, `sentinel.py`, `topology.py`) and consensus (`raft.py`).
 
-A handler is a function of (client, view, argv): what is known about the connection, what the node says about
-itself, and the arguments. It returns a reply, and may change the client's state and nothing else. It never
-raises, whatever bytes come. RESET, QUIT, MULTI, EXEC and DISCARD belong to the dispatcher, and
-RAFT DIGEST goes through the log.
+A handler is a function of (client, view, argv): the connection's state, a view of the node, and the
+arguments. It returns a reply and never raises, whatever the input. RESET, QUIT, MULTI, EXEC and DISCARD
+belong to the dispatcher, and RAFT DIGEST goes through the log.
 
 `run` is the only entry point.
 """
@@ -70,12 +69,12 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
 }
 """Every command answered here, by its name in upper case."""
 
-# Clients write names in upper or in lower case; both are found without changing them first.
+# Clients send names in upper or lower case; both are found without converting them.
 _BY_NAME: Final = {**HANDLERS, **{name.lower(): handler for name, handler in HANDLERS.items()}}
 
 
 def run(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """Answer one command. Encode its reply only afterwards, because HELLO 3 changes how."""
+    """Answer one command. Encode the reply only afterwards, because HELLO 3 changes the encoding."""
     handler = _BY_NAME.get(argv[0]) or HANDLERS.get(word(argv[0]))
     if handler is None:
         return unknown_command(argv)

@@ -1,4 +1,4 @@
-"""ACL: what the front answers of it, and what it makes of the rest for the replica."""
+"""ACL: the subcommands that the node answers locally, and the names of those that go to the replica."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _BAD_BITS: Final = ErrorReply(
 
 
 def refuse_arity(argv: list[bytes]) -> ErrorReply | None:
-    """Return why an ACL command that goes to the state machine has too few or too many words, or None."""
+    """Return the error for an ACL command of the state machine with a wrong number of arguments, or None."""
     name = word(argv[1])
     return None if fits(_ARITIES[name], len(argv)) else wrong_arity(b"acl|" + name)
 
@@ -63,7 +63,7 @@ def _who_am_i(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return unknown_command(argv)  # the connection brings these to the replica, so they never come here
+    return unknown_command(argv)  # unreachable: the dispatcher sends these to the replica
 
 
 ACL: Final = Family(

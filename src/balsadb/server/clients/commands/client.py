@@ -1,4 +1,4 @@
-"""CLIENT: what a connection says about itself, sees of the others and does to them; and MONITOR."""
+"""CLIENT and MONITOR: naming, listing, pausing and closing connections."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SETNAME_REFUSAL: Final = ErrorReply(
 )
 
 _TYPES: Final = (b"NORMAL", b"MASTER", b"REPLICA", b"SLAVE", b"PUBSUB")
-"""Servers are connected to each other at another port, so there are no masters and replicas here."""
+"""Client types that filters accept. None is ever a master or replica: peers connect to another port."""
 _NO_CLIENT: Final = ErrorReply(b"ERR No such client")
 _BAD_NUMBER: Final = ErrorReply(b"ERR client-id should be greater than 0")
 _BAD_AGE: Final = ErrorReply(b"ERR maxage is not an integer or out of range")
@@ -33,7 +33,7 @@ _BAD_ID: Final = ErrorReply(b"ERR Invalid client ID")
 
 
 def is_name(text: bytes) -> bool:
-    """Tell whether a connection may carry this name; an empty one takes the name away."""
+    """Return whether this is a valid client name; the empty name clears it."""
     return len(text) <= NAME_BYTES_MAX and is_plain(text)
 
 
@@ -179,7 +179,7 @@ def _kill(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 def _chooser(
     option: bytes, value: bytes, view: NodeView, now_ms: int
 ) -> Callable[[ClientState], bool] | ErrorReply:
-    """Return what tells whether an option of CLIENT KILL means a client, or what is wrong with it."""
+    """Return the predicate for one filter of CLIENT KILL, or the error if the filter is invalid."""
     number = integer(value)
     match option:
         case b"ID":
@@ -222,7 +222,7 @@ def _unpause(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def monitor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """MONITOR: what the client sees from now on, and when it is closed, stands in `clients.monitors`."""
+    """MONITOR; see `services.monitors`."""
     if len(argv) != 1:
         return wrong_arity(b"monitor")
     view.registry.monitors.add(client)
@@ -246,7 +246,7 @@ def _no_touch(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return SYNTAX_ERROR  # the connection takes CLIENT REPLY, so it never comes here
+    return SYNTAX_ERROR  # unreachable: the dispatcher handles CLIENT REPLY
 
 
 def _unblock(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

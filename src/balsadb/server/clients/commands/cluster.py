@@ -1,6 +1,6 @@
 """CLUSTER: the topology for cluster-aware clients. It always answers, leader first, during elections too.
 
-A refused CLUSTER SLOTS makes clients conclude that this is no cluster at all, so there is no such refusal.
+An error from CLUSTER SLOTS makes clients conclude that this is not a cluster, so it never fails.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown
 
 SCANNED_KEYS_MAX: Final = 65_536
-"""Keys are not sorted by slot, so counting those of one slot means looking at all: 20 ms for this many."""
+"""Keys are not indexed by slot, so counting those of one slot scans all keys: 20 ms for this many."""
 
 _BAD_SLOT: Final = ErrorReply(b"ERR Invalid slot")
 _BAD_SLOT_OR_COUNT: Final = ErrorReply(b"ERR Invalid slot or number of keys")
@@ -85,8 +85,8 @@ def _replicas(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
-    # Some clients connect only to a node whose state is ok, so a node that is merely electing says ok while
-    # it counts itself ready.
+    # Some clients connect only to a node whose state is ok, so a node reports ok during an election as long
+    # as it considers itself ready.
     good = status.leader != NO_NODE or status.ready
     slots = SLOT_LAST + 1
     fields = (

@@ -16,10 +16,10 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import WORD_BYTES_MAX, word
 
 NAMES_MAX: Final = 1024
-"""Names in one COMMAND INFO or DOCS. Each asks for a description, far longer than the name."""
+"""Limit on the names in one COMMAND INFO or DOCS, since each description is far longer than its name."""
 
 _LISTED: Final = [command for name, command in sorted(COMMANDS.items()) if b"." not in name]
-"""What clients may see, by name. Internal commands have a dot in their name."""
+"""The commands that clients may see, sorted by name. Internal commands have a dot in their name."""
 
 _TOO_MANY: Final = ErrorReply(b"ERR too many command names, at most %d" % NAMES_MAX)
 _INVALID: Final = ErrorReply(b"ERR Invalid command specified")
@@ -28,17 +28,17 @@ _WRONG_COUNT: Final = ErrorReply(b"ERR Invalid number of arguments specified for
 
 
 class CommandFamily(Family):
-    """COMMAND alone, unlike other families, is a command too: it lists everything."""
+    """COMMAND, unlike other containers, also works without a subcommand: it lists all commands."""
 
     def run(self, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-        """Answer `argv`, whose first word is COMMAND."""
+        """Answer COMMAND or one of its subcommands."""
         if len(argv) == 1:
             return [describe(command) for command in _LISTED]
         return super().run(client, view, argv)
 
 
 def _find(name: bytes) -> tuple[Command, Subcommand | None] | None:
-    """Return what a name such as `get` or `client|id` stands for."""
+    """Look up a name such as `get` or `client|id`."""
     if len(name) > WORD_BYTES_MAX:
         return None
     outer, bar, inner = name.upper().partition(b"|")
@@ -82,7 +82,7 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     for name in argv[2:]:
         match _find(name):
             case None:
-                continue  # as Redis: what it does not know it leaves out
+                continue  # Redis also omits unknown names
             case command, None:
                 pairs.append((command.name.lower(), _doc(command)))
             case command, subcommand:
@@ -146,7 +146,7 @@ def _get_keys_and_flags(client: ClientState, view: NodeView, argv: list[bytes]) 
 
 
 def _keys(argv: list[bytes]) -> tuple[Command, list[bytes]] | ErrorReply:
-    """Return the keys among the words of a whole command."""
+    """Return the command that `argv` names and its key arguments."""
     found = _find(argv[0])
     if found is None or found[1] is not None:
         return _INVALID

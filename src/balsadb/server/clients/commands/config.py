@@ -1,14 +1,13 @@
-"""CONFIG: what tools ask a node for, and the settings of Redis that they set.
+"""CONFIG: the Redis settings that tools read and set.
 
-What decides how this server works is given at its start. Here it can be read, and "set" to the value that it
-has: a program that asks for `appendonly yes` gets what it wants, and one that asks for `maxmemory 1gb` is
-told that it does not. Settings without any effect here are kept by `server.clients.context.settings`.
+The settings that control this server are fixed at startup. They can be read here, and "set" to their current
+value: `appendonly yes` succeeds, and `maxmemory 1gb` fails. Settings without any effect are stored by
+`server.clients.context.settings`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
@@ -48,7 +47,7 @@ _FIXED: Final[Mapping[bytes, bytes]] = {
 
 
 class _Live(NamedTuple):
-    """A setting of this node that has an effect at once."""
+    """A per-node setting that takes effect immediately."""
 
     values: Number
     get: Callable[[NodeView], int]
@@ -83,7 +82,7 @@ _LIVE: Final[Mapping[bytes, _Live]] = {
     ),
 }
 _EVENTS: Final = b"notify-keyspace-events"
-"""The one setting that is the cluster's: it goes through the log."""
+"""The only cluster-wide setting: it goes through the log."""
 _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
 
@@ -145,7 +144,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             values[name] = value
         elif value.lower() != parameters[name]:
             return _failed(written, b"can't set immutable config")
-    values.pop(_EVENTS, None)  # the connection brings these into the log
+    values.pop(_EVENTS, None)  # the dispatcher sends this setting through the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
     if b"maxmemory-policy" in values:
@@ -169,12 +168,12 @@ def _failed(name: bytes, reason: bytes) -> ErrorReply:
 
 
 def _rewrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Settings at the start come from flags, variables and a file that this server only reads.
+    # Startup settings come from flags, environment variables and a file that this server only reads.
     return _NO_FILE
 
 
 def _reset_statistics(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # The counters of INFO are kept for monitoring, which tells a reset from a restart only with trouble.
+    # INFO's counters are not reset: monitoring could hardly tell a reset from a restart.
     return OK
 
 

@@ -17,15 +17,15 @@ from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.context.replies import PONG, shown, word
 
 REDIS_VERSION: Final = b"7.4.1"
-"""The version of Redis whose commands and words this server follows; clients switch features by it."""
+"""The Redis version whose commands and replies this server follows; clients enable features by it."""
 REDIS_MODE: Final = b"standalone"
-"""Not "cluster": clients that go by it would refuse commands over keys of several slots, which work here.
-Cluster-aware clients ask CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
+"""Not "cluster": clients that check this would reject multi-key commands across slots, which work here.
+Cluster-aware clients use CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
 
 TOO_MANY_CLIENTS: Final = ErrorReply(b"ERR max number of clients reached")
 
 _PASSWORD: Final = b" "
-"""Where `_hello_options` puts it: no option is called so."""
+"""The key under which `_hello_options` returns the password; it can't collide with an option name."""
 _NO_PROTOCOL: Final = ErrorReply(b"NOPROTO unsupported protocol version")
 _NOT_A_PROTOCOL: Final = ErrorReply(b"ERR Protocol version is not an integer or out of range")
 
@@ -43,7 +43,7 @@ def echo(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def wait(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """WAIT and WAITAOF within a transaction, where nothing waits."""
+    """WAIT and WAITAOF inside a transaction, where they don't block."""
     return view.registry.count_copies(client.id, argv)
 
 
@@ -83,16 +83,16 @@ def readwrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def auth(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """AUTH [username] password, where there are no users.
+    """AUTH [username] password, on a node without users.
 
-    Where there are, the connection has the password checked; see `read_login` and `logged_in`.
+    On a node with users the connection checks the password; see `read_login` and `logged_in`.
     """
     login = read_login(argv)
     return _log_in(client, view, login) if isinstance(login, Login) else login
 
 
 def hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """HELLO [2|3 [AUTH username password] [SETNAME name]]: all of it is checked before any of it is done."""
+    """HELLO [2|3 [AUTH username password] [SETNAME name]]; no option is applied unless all are valid."""
     login = read_login(argv)
     if isinstance(login, ErrorReply):
         return login
@@ -100,9 +100,9 @@ def hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def read_login(argv: list[bytes]) -> Login | ErrorReply | None:
-    """Return what an AUTH or HELLO wants checked; None for a HELLO that wants nothing.
+    """Return the credentials of an AUTH or HELLO; None for a HELLO without any.
 
-    A refusal says what is wrong with the command as it stands.
+    A malformed command gives an error reply.
     """
     if word(argv[0]) == b"AUTH":
         if len(argv) < 2:
@@ -123,13 +123,13 @@ def read_login(argv: list[bytes]) -> Login | ErrorReply | None:
 
 
 def logged_in(client: ClientState, view: NodeView, login: Login) -> Reply:
-    """Do what an AUTH or HELLO wants, whose password was the right one."""
+    """Complete an AUTH or HELLO whose password was correct."""
     client.user = login.user
     return OK if word(login.argv[0]) == b"AUTH" else _greet(client, view, login.argv)
 
 
 def _greet(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """Do what a HELLO wants that was checked."""
+    """Apply the options of a validated HELLO and return its reply."""
     options = _hello_options(argv)
     assert not isinstance(options, ErrorReply)
     client.name = options.get(b"SETNAME", client.name)

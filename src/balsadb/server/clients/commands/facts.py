@@ -1,4 +1,4 @@
-"""What a node says of itself, under one set of names: for RAFT STATUS, RAFT MEMBERS and the page /status.
+"""The status fields that RAFT STATUS, RAFT MEMBERS and the /status page share.
 
 `docs/monitoring.md` describes every name; programs rely on them.
 """
@@ -12,11 +12,11 @@ from balsadb.server.clients.commands.info import raft_role
 from balsadb.server.clients.commands.view import NodeStatus
 
 Facts: TypeAlias = dict[str, Any]
-"""Names with numbers, texts, truth values and tuples of numbers, in the order in which they are shown."""
+"""Field names with numbers, strings, booleans or tuples of numbers, in display order."""
 
 
 def node_facts(status: NodeStatus) -> Facts:
-    """Return what RAFT STATUS answers first; `introspection.py` has the rest."""
+    """Return the first fields of RAFT STATUS; `introspection.py` has the rest."""
     configuration = status.configuration
     return {
         "id": status.id,
@@ -55,7 +55,7 @@ def node_facts(status: NodeStatus) -> Facts:
 
 
 def member_facts(status: NodeStatus, node: NodeId, silent_ms: Millis | None) -> Facts:
-    """Return what RAFT MEMBERS answers of one member; `silent_ms` is the time since it was last heard."""
+    """Return one member's fields for RAFT MEMBERS; `silent_ms` is the time since its last message."""
     member = status.configuration.member(node)
     client_address = member.client_address if member else ""
     if node == status.id:

@@ -111,7 +111,7 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
     peak = max(peak_bytes(), resident)
     scripts, libraries, functions = status.programs
     return [
-        # Python does not tell how much of its memory holds data, so both figures are the process's.
+        # Python does not report how much of its memory holds data, so both values are the process's RSS.
         ("used_memory", resident),
         ("used_memory_human", _human(resident)),
         ("used_memory_rss", resident),
@@ -127,7 +127,7 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
 
 
 def peak_bytes() -> int:
-    """Return the most memory that the process ever had."""
+    """Return the peak RSS of the process."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
@@ -142,7 +142,7 @@ def swapped_bytes() -> int:
 
 
 def resident_bytes() -> int:
-    """Return how much memory the process has; 0 where the system does not tell."""
+    """Return the RSS of the process; 0 where the system does not report it."""
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * _PAGE_BYTES
@@ -167,7 +167,7 @@ def _persistence(status: NodeStatus, view: NodeView) -> Fields:
 
 
 def _backups(view: NodeView) -> Fields:
-    """Say of the backups that a node makes what tools want to know of a Redis' snapshots."""
+    """Report the node's backups in the fields that Redis uses for RDB snapshots."""
     figures = view.figures()
     age_ms = int(figures.get("backup_age_ms", -1))
     return [
@@ -211,7 +211,7 @@ def _replication(status: NodeStatus, view: NodeView) -> Fields:
             ("master_link_status", "up" if master and _hears_leader(status) else "down"),
             (silence, -1 if silent_ms is None else silent_ms // 1000),
             ("slave_repl_offset", status.applied_index),
-            # Every node takes writes and hands them to the leader.
+            # Every node accepts writes and forwards them to the leader.
             ("slave_read_only", 0),
             ("connected_slaves", 0),
         ]

@@ -1,4 +1,4 @@
-"""MEMORY STATS and DOCTOR: what this node needs its memory for. MEMORY USAGE looks at data (`kv`)."""
+"""MEMORY STATS and DOCTOR: this node's memory use. MEMORY USAGE reads data and is in `kv`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _FINDINGS: Final = {
         "are held of requests that have no answer yet; INFO raft shows whether there is a leader",
     ),
 }
-"""From how many bytes on a figure of MEMORY STATS is worth a sentence, and its end."""
+"""For fields of MEMORY STATS: the size at which MEMORY DOCTOR warns, and the text of the warning."""
 
 
 def _stats(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -44,7 +44,7 @@ def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return SYNTAX_ERROR  # the state machine answers MEMORY USAGE, so it never comes here
+    return SYNTAX_ERROR  # unreachable: the state machine answers MEMORY USAGE
 
 
 MEMORY: Final = Family(b"MEMORY", {b"DOCTOR": _doctor, b"STATS": _stats, b"USAGE": _elsewhere})

@@ -1,4 +1,4 @@
-"""SUBSCRIBE and its kin, and PUBSUB."""
+"""The subscribe and unsubscribe commands, and PUBSUB."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""RAFT: what an operator asks a node about consensus.
+"""RAFT: the operator's commands for consensus status and membership.
 
 STATUS answers a map with the names of `facts.node_facts` and `introspection.Introspection.figures`, MEMBERS
 a list of maps with those of `facts.member_facts`. `matched_index` is known to the leader alone, and 0 when
@@ -46,7 +46,7 @@ def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # The connection brings these to the replica, so they never come here but by mistake.
+    # Unreachable: the dispatcher sends these to the replica.
     return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 

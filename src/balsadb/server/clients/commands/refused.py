@@ -1,4 +1,4 @@
-"""What operators know from Redis and do otherwise here: each refusal names the way."""
+"""Redis admin commands that are not supported; each error reply names the alternative."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _NO_SHUTDOWN: Final = ErrorReply(b"ERR a node is stopped by SIGTERM to its proce
 
 
 def save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """SAVE and BGSAVE: a script that copies dump.rdb afterwards must not think that there is one."""
+    """SAVE and BGSAVE fail, so that a script does not go on to copy a dump.rdb that does not exist."""
     return _NO_FILE
 
 

@@ -1,9 +1,9 @@
 """SENTINEL: every node also answers as a Redis Sentinel that watches this cluster.
 
-Clients ask a Sentinel for "the master" and connect to what it names. The leader is named while this node
-hears it (`dispatcher.py` makes sure that it still does). During an election this node names itself: it is
-there, takes every command, and lets it wait for the next leader. A real Sentinel goes on to name the dead
-master.
+Clients ask a Sentinel for "the master" and connect to the address it returns. This node returns the leader
+while it is in contact with it (`dispatcher.py` confirms that first). During an election it returns itself: it
+is reachable, accepts every command, and holds it for the next leader. A real Sentinel would keep returning
+the dead master.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
 SWITCH_MASTER: Final = b"+switch-master"
-"""The channel on which clients of a Sentinel hear of another master."""
+"""The channel on which a Sentinel announces a new master."""
 
 _NO_SUCH_MASTER: Final = ErrorReply(b"ERR No such master with that name")
 
 _OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
-"""Answers what is asked about a master by its name, which is one that there is."""
+"""A handler for a subcommand about one master; its name is already validated."""
 
 
 def master(status: NodeStatus) -> Site:
-    """Return the node that clients should connect to: the leader, or this node when it hears none."""
+    """Return the node that clients should connect to: the leader, or this node if none is reachable."""
     found = sites(status)
     leader = next((site for site in found if site.id == status.leader and site.port and site.connected), None)
     return leader or next(site for site in found if site.id == status.id)
@@ -46,7 +46,7 @@ def _named(handler: _OfMaster, unknown: Reply = _NO_SUCH_MASTER) -> Handler:
 
 def _address(status: NodeStatus, name: bytes) -> Reply:
     site = master(status)
-    # Without an answer clients ask the next Sentinel.
+    # A null reply makes clients ask the next Sentinel.
     return [site.host, b"%d" % site.port] if _serves(status, site) else NullArray()
 
 
@@ -101,7 +101,7 @@ def _sentinels(status: NodeStatus, name: bytes) -> Reply:
 
 
 def _described(name: bytes, site: Site, flags: bytes, *more: tuple[Reply, Reply]) -> Reply:
-    """Return what Sentinels tell of a server, as far as it means something here."""
+    """Return the fields of a Sentinel's server description that have a meaning here."""
     return MapReply(
         [
             (b"name", name),
@@ -142,7 +142,7 @@ def _is_down(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     lost = any(
         (site.host, site.port) == (argv[2], port) and not site.connected for site in sites(view.status())
     )
-    return [int(lost), b"*", 0]  # a star: no vote, for nodes elect by themselves
+    return [int(lost), b"*", 0]  # "*" means no vote: Raft elects the leader, not Sentinels
 
 
 def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -167,13 +167,13 @@ SENTINEL: Final = Family(
 
 
 class MasterWatch:
-    """Knows which leader this node's clients were told of last."""
+    """Remembers which leader was last announced to this node's clients."""
 
     def __init__(self) -> None:
         self._told: NodeId = NO_NODE
 
     def switched(self, status: NodeStatus) -> list[Publication]:
-        """Return what subscribers of `+switch-master` hear of the leader, unless it is the first one."""
+        """Return the `+switch-master` messages for a change of leader; none for the first leader."""
         former, self._told = self._told, status.leader
         if former in (NO_NODE, status.leader):
             return []

@@ -1,4 +1,4 @@
-"""SLOWLOG and LATENCY: what has taken long at this node."""
+"""SLOWLOG and LATENCY: slow commands and latency spikes at this node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from balsadb.server.clients.services.redaction import REDACTED
 from balsadb.server.telemetry.latency import COMMAND, SYNC
 
 COUNT: Final = 10
-"""Entries that SLOWLOG GET returns when it is not told how many."""
+"""Default number of entries that SLOWLOG GET returns."""
 _BAD_COUNT: Final = ErrorReply(b"ERR count should be greater than or equal to -1")
 
 _ADVICE: Final = {

@@ -1,8 +1,7 @@
-"""Commands with subcommands: one way to look them up, check them and print their help.
+"""Container commands: looks up their subcommands, checks the arity and prints the help.
 
-What subcommands there are, and with how many words, stands in the command table (`kv.commands.table`) with
-everything
-else that COMMAND tells. A `Family` (CLIENT, CLUSTER, COMMAND, CONFIG, RAFT) joins it to the handlers.
+The subcommands and their arities are declared in the command table (`kv.commands.table`). This module binds
+those of the locally answered containers, such as CLIENT and CONFIG, to their handlers.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ class Family:
         self._subcommands: Final = {
             subcommand.name: (subcommand, self.handlers[subcommand.name])
             for subcommand in COMMANDS[name].subcommands
-            if subcommand.name in self.handlers  # a test sees to it that all are
+            if subcommand.name in self.handlers  # a test checks that none is missing
         }
 
     def run(self, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-        """Answer `argv`, whose first word is this family's name."""
+        """Run the subcommand that `argv[1]` names."""
         if len(argv) < 2:
             return wrong_arity(self.name)
         found = self._subcommands.get(word(argv[1]))
@@ -60,5 +59,5 @@ def full_name(family: bytes, subcommand: Subcommand) -> bytes:
 
 
 def fits(arity: int, count: int) -> bool:
-    """Tell whether `count` words, the command's name among them, suit an arity as Redis writes it."""
+    """Return whether `count` arguments, including the command name, satisfy a Redis arity."""
     return count == arity if arity >= 0 else count >= -arity

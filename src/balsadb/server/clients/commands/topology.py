@@ -28,15 +28,15 @@ class Site(msgspec.Struct, frozen=True):
     redis_id: bytes
     """40 hex digits: the cluster's id and the node's."""
     host: bytes
-    """Empty when the member has not said yet where clients reach it."""
+    """Empty until the member has announced its client address."""
     port: int
-    """0 when the member has not said yet where clients reach it."""
+    """0 until the member has announced its client address."""
     peer_port: int
     learner: bool
     connected: bool
-    """True for this node itself, and for all peers when the node does not say which it is connected to."""
+    """True for this node itself, and for all peers if the node does not report its connections."""
     offset: Index
-    """How far its log is known to agree, where this node knows; else 0."""
+    """The member's match index if this node knows it, else 0."""
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -48,7 +48,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def redis_id(status: NodeStatus, node: NodeId) -> bytes:
-    """Return the 40 hex digits that name a node towards Redis clients; zeros stand for an unknown cluster."""
+    """Return a node's 40-digit hex ID for Redis clients; the cluster part is zeros while it is unknown."""
     cluster = status.cluster_id[:32].rjust(32, "0")
     return f"{cluster}{node & 0xFFFF_FFFF:08x}".encode()
 
@@ -83,7 +83,7 @@ def _site(status: NodeStatus, node: NodeId) -> Site:
     host, port = split_address(_client_address(status, node))
     peer_host, peer_port = split_address(_peer_address(status, node))
     if port and host in _WILDCARDS:
-        # A server told to listen everywhere: the address at which its peers reach it serves clients better.
+        # The member listens on a wildcard address, so its peer host is more useful to clients.
         host = peer_host
     itself = node == status.id
     return Site(

@@ -15,7 +15,7 @@ from balsadb.server.clients.context.replies import shown, word
 PREFIXES_MAX: Final = 64
 """Prefixes of one client: each changed key is compared with all."""
 PREFIXES_BYTES_MAX: Final = 64 * 1024
-"""Their bytes."""
+"""Limit on the total size of one client's prefixes."""
 _MODES: Final = {b"BCAST": Mode.BCAST, b"OPTIN": Mode.OPTIN, b"OPTOUT": Mode.OPTOUT}
 
 _ONE_TARGET: Final = ErrorReply(b"ERR A client can only redirect to a single other client")
@@ -46,7 +46,7 @@ _NO_WITHOUT: Final = ErrorReply(
 
 
 class _Options:
-    """The words behind CLIENT TRACKING ON or OFF. Raises CommandFailed for those that can't be."""
+    """The parsed options of CLIENT TRACKING ON or OFF. Raises CommandFailed for invalid ones."""
 
     def __init__(self, words: Sequence[bytes], view: NodeView) -> None:
         self.redirect, self.no_loop = 0, False
@@ -78,7 +78,7 @@ class _Options:
         self.redirect = number
 
     def mode(self, former: TrackingState | None) -> Mode:
-        """Return the mode to track in, if it goes with the one before."""
+        """Return the tracking mode; raise CommandFailed if it conflicts with the client's current one."""
         if self.prefixes and Mode.BCAST not in self.modes:
             raise CommandFailed(_PREFIX_WITHOUT)
         if former is not None and (former.mode is Mode.BCAST) != (Mode.BCAST in self.modes):
@@ -92,7 +92,7 @@ class _Options:
 
 
 def _check_prefixes(old: Sequence[bytes], new: Sequence[bytes]) -> None:
-    """Refuse prefixes of which one begins with another: a client would hear of a key twice."""
+    """Reject too many or overlapping prefixes; with an overlap a key would be invalidated twice."""
     if len(old) + len(new) > PREFIXES_MAX:
         raise CommandFailed(_TOO_MANY)
     if sum(map(len, [*old, *new])) > PREFIXES_BYTES_MAX:
@@ -134,7 +134,7 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def caching(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLIENT CACHING YES | NO: about the keys of the next command."""
+    """CLIENT CACHING YES | NO, which applies to the keys of the next command."""
     interest = client.tracking
     if interest is None:
         return _NOT_CACHING

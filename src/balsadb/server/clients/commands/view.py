@@ -1,4 +1,4 @@
-"""What the commands may know about the node that answers them.
+"""The interface through which local commands see their node.
 
 The handlers see the node only through `NodeView`, so that they can be tested without a node and the node
 can change without them.
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A node at one moment. Fields without a default must be given; the others may be added as they come."""
+    """A node's status at one moment."""
 
     id: NodeId
     """This node."""
@@ -38,16 +38,16 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     leader: NodeId
     """Leader of the current term as far as this node knows; `NO_NODE` during an election."""
     configuration: Configuration
-    """The members of the cluster. `client_address` of a member is empty until that member has said it."""
+    """The members of the cluster. A member's `client_address` is empty until it has announced one."""
     client_address: str
-    """host:port that clients of this node are told (`--advertise`, else `--listen`)."""
+    """host:port that is advertised to clients (`--advertise`, else `--listen`)."""
     commit_index: Index
     applied_index: Index
     first_index: Index
     """First index present in the log; last_index + 1 when the log is empty."""
     last_index: Index
     last_term: Term = 0
-    """Term of the last entry: with `last_index` it says which of two logs is the longer one."""
+    """Term of the last entry: with `last_index` it decides which of two logs is more up to date."""
     durable_index: Index = 0
     """Last index known to be on this node's disk."""
     snapshot_index: Index = 0
@@ -61,41 +61,41 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     master_names: tuple[bytes, ...] = (b"mymaster",)
     """Names of the one master that clients of Redis Sentinel find here."""
     cluster_id: str = ""
-    """The cluster's id as hex digits; empty until the first leader has drawn it."""
+    """The cluster's id as hex digits; empty until the first leader has generated it."""
     connected: frozenset[NodeId] | None = None
     """Peers with an open connection to this node; None when that is not known."""
     matched: Mapping[NodeId, Index] = {}
-    """On a leader: how far each follower's log is known to agree. Empty elsewhere."""
+    """On a leader, the match index of each follower. Empty on other nodes."""
     loading: bool = False
     """True until the log found at start has been applied."""
     ready: bool = True
     """True when this node can serve (what /readyz says)."""
     admitted: bool = True
-    """False while this node's directory may not vote: another one may have voted under its id (rule W5)."""
+    """False while this data directory may not vote, because another may have voted under its id (rule W5)."""
     unready: str | None = None
-    """Why it can't; None when it can."""
+    """Why the node is not ready; None when it is."""
     keys: int = 0
     """Keys in the database; a key that was overwritten lately without being read may count twice."""
     keys_by_database: tuple[int, ...] = ()
-    """The same for each database."""
+    """Number of keys in each database."""
     keys_by_type: Mapping[str, int] = {}
-    """The same for each type."""
+    """Number of keys of each type."""
     programs: tuple[int, int, int] = (0, 0, 0)
-    """Scripts, libraries and functions that are known."""
+    """Numbers of cached scripts, libraries and functions."""
     log_time_ms: Millis = 0
     """Log time: the database's only clock. 0 before the first entry."""
     alarms: int = 0
     """Entries that were applied as no-ops because their payload was malformed (rule S4). Should be 0."""
     copies: tuple[NodeId, ...] = ()
-    """Nodes of which a second process, with a copy of the data directory, was sent away lately (rule W5)."""
+    """Nodes for which a second process with a copied data directory was recently rejected (rule W5)."""
     uptime_ms: Millis = 0
-    """How long this process runs."""
+    """Time since this process started."""
     boot: int = 0
     """Counts the starts of this node on its data directory."""
     stale_ms: Millis | None = None
-    """How old what a READONLY read sees may be, at most; None when that is not known."""
+    """Upper bound on the staleness of a READONLY read; None when it is unknown."""
     stale_limit_ms: Millis = 0
-    """READONLY reads are refused when it may be older than this."""
+    """READONLY reads are rejected when their staleness may exceed this."""
     connections_received: int = 0
     """Client connections accepted since the start."""
     commands_processed: int = 0
@@ -103,7 +103,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class IdleLimit(Protocol):
-    """How long a client may be silent. `Sweeper` says more."""
+    """The idle timeout, as `net.timeouts.Sweeper` implements it."""
 
     idle_ms_max: int
 
@@ -111,7 +111,7 @@ class IdleLimit(Protocol):
 
 
 class RegistryView(Protocol):
-    """What the commands need of the `ClientRegistry`, which says what each of these is."""
+    """The part of `ClientRegistry` that commands use; the members are documented there."""
 
     clients_max: int
     counts: CommandCounts
@@ -143,31 +143,31 @@ class RegistryView(Protocol):
 
 
 class NodeView(Protocol):
-    """The node, as commands see it. All methods are quick; those named after a deed do it."""
+    """The node as commands see it. No method blocks."""
 
     def status(self) -> NodeStatus:
         """Return the node's present state."""
         ...
 
     def figures(self) -> Mapping[str, Any]:
-        """Return how fast, how large and how full the node is, under the names that RAFT STATUS shows."""
+        """Return the node's rate, size and usage metrics under the names that RAFT STATUS shows."""
         ...
 
     def silent_ms(self) -> Mapping[NodeId, Millis | None]:
-        """Return for how long each other member was not known to be there; None: not since the start."""
+        """Return the time since each other member was last heard from; None if not since startup."""
         ...
 
     @property
     def registry(self) -> RegistryView:
-        """All connections of the node, and what operators want to know of them."""
+        """The node's connections and the services that belong to them."""
         ...
 
     def memory(self) -> Mapping[str, int]:
-        """Return for what the node uses its memory, in bytes, by the names of MEMORY STATS."""
+        """Return the node's memory use in bytes, under the names of MEMORY STATS."""
         ...
 
     def tallies(self) -> Mapping[str, int]:
-        """Return figures that INFO shows, by its names."""
+        """Return the counters that INFO shows, under its names."""
         ...
 
     @property
@@ -177,17 +177,17 @@ class NodeView(Protocol):
 
     @property
     def events(self) -> int:
-        """Classes of keyspace events that clients want to hear of (`kv.protocol.event_classes`)."""
+        """The enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
         ...
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """For how many keys commands wait, and for how many of them one does that needs it to stay."""
+        """The number of keys that commands are blocked on, and of those whose deletion unblocks one."""
         ...
 
     @property
     def waiting(self) -> int:
-        """Commands that wait until a key has something for them."""
+        """The number of blocked commands."""
         ...
 
     def keys(self) -> Iterable[bytes]:
@@ -195,7 +195,7 @@ class NodeView(Protocol):
         ...
 
     def take_snapshot(self) -> None:
-        """Make the state durable soon, and let the log before it go."""
+        """Start a checkpoint soon, and then compact the log up to it."""
         ...
 
     def wall_ms(self) -> Millis:

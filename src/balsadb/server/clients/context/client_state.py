@@ -1,4 +1,4 @@
-"""What the server remembers about one client connection, as far as commands see or change it."""
+"""The per-connection state that commands can read or change."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ from enum import Enum
 
 
 class Replies(Enum):
-    """Which replies a client wants, as it says by CLIENT REPLY."""
+    """Which replies a client wants, as set by CLIENT REPLY."""
 
     ALL = 1
     NOT_NEXT = 2
-    """Not that to the next command."""
+    """All but the reply to the next command."""
     NONE = 3
 
 
 class Mode(Enum):
-    """Of which keys a client hears, as it says by CLIENT TRACKING."""
+    """Which keys a client gets invalidations for, as set by CLIENT TRACKING."""
 
     ALL = 1
-    """Those that it has read."""
+    """Keys that the client has read."""
     OPTIN = 2
-    """Those that it has read by commands behind a CLIENT CACHING YES."""
+    """Keys read by a command that follows CLIENT CACHING YES."""
     OPTOUT = 3
-    """Those that it has read by other commands than those behind a CLIENT CACHING NO."""
+    """Keys read by any command except one that follows CLIENT CACHING NO."""
     BCAST = 4
-    """Those that begin with one of its prefixes."""
+    """Keys that start with one of the client's prefixes."""
 
 
 class TrackingState:
-    """What a client wants to hear of keys, from a CLIENT TRACKING ON to the next OFF."""
+    """A client's tracking options, from CLIENT TRACKING ON to the next OFF."""
 
     __slots__ = ("broken", "caching", "client", "ended", "mode", "no_loop", "prefixes", "redirect")
 
@@ -36,20 +36,20 @@ class TrackingState:
         self.client = client
         self.mode = Mode.ALL
         self.redirect = 0
-        """Number of the client that is told instead; 0 for none."""
+        """ID of the client that gets the invalidations instead; 0 for none."""
         self.no_loop = False
-        """True when it needs not hear of its own changes."""
+        """NOLOOP: the client gets no invalidations for its own writes."""
         self.prefixes: dict[bytes, None] = {}
-        """In the order of their coming."""
+        """The BCAST prefixes, in the order in which they were added."""
         self.caching = False
-        """True behind a CLIENT CACHING, until the next command was taken."""
+        """True from a CLIENT CACHING until the next command is dispatched."""
         self.broken = False
-        """True once the other client was gone when there was something to tell."""
+        """True once an invalidation could not be sent because the redirect target had gone."""
         self.ended = False
 
     @property
     def remembers(self) -> bool:
-        """Tell whether the keys count that the next command reads."""
+        """Whether the keys that the next command reads are tracked."""
         if self.mode is Mode.BCAST:
             return False
         return self.mode is Mode.ALL or self.caching is (self.mode is Mode.OPTIN)
@@ -101,18 +101,18 @@ class ClientState:
         self.created_ms = created_ms
         """Wall time at which the connection was accepted."""
         self.last_command_ms = created_ms
-        """Wall time of the last command, for `idle` in CLIENT LIST; set once per piece of input."""
+        """Wall time of the last command, for `idle` in CLIENT LIST; set once per chunk of input."""
         self.last_command = b""
-        """Name of the last command as the client wrote it; empty before the first, and when it was none: that
-        may be a password, or very long."""
+        """Name of the last command as the client wrote it. Empty before the first command and after an
+        unknown one, whose name might be a password or very long."""
         self.subcommand = b""
-        """The last container that the node has answered, and its subcommand, such as `CLIENT|LIST`."""
+        """The last locally answered container command with its subcommand, such as `CLIENT|LIST`."""
         self.user = b"default"
-        """The user that it has logged in as; empty when it has to and has not."""
+        """The authenticated user; empty if the client still has to log in."""
         self.born = 0
-        """Log index at which that user was made; 0 for `default`."""
+        """Log index at which the user was created; 0 for `default`."""
         self.failed_logins = 0
-        """How many wrong passwords have come over it."""
+        """Number of wrong passwords sent on this connection."""
         self.queued = -1
         """Commands queued in an open MULTI; -1 outside of one."""
         self.name = b""
@@ -124,19 +124,19 @@ class ClientState:
         self.resp3 = False
         """True after HELLO 3: replies are encoded as RESP3 from the reply to that HELLO on."""
         self.database = 0
-        """Which one its commands work on, by SELECT."""
+        """The database chosen by SELECT."""
         self.replies = Replies.ALL
         """Set by CLIENT REPLY."""
         self.subscribed: dict[int, dict[bytes, None]] = {}
-        """Channels and patterns that it listens to, by their kind (`subscriptions`)."""
+        """Subscribed channels and patterns, by `subscriptions.Kind`."""
         self.subscribed_bytes = 0
-        """What they take."""
+        """Memory of the client's subscriptions."""
         self.tracking: TrackingState | None = None
-        """What it wants to hear of keys; None for nothing. `Tracking.end` takes it away."""
+        """Options of CLIENT TRACKING; None when it is off. `Tracking.end` clears it."""
         self.monitoring = False
-        """True while it is shown the commands of all clients (`monitors`)."""
+        """True after MONITOR."""
         self.held_bytes = 0
-        """Memory of its unfinished command, open MULTI and unread replies."""
+        """Memory of the client's unfinished command, open MULTI and unread replies."""
         self.readonly = False
         """True after READONLY: reads may be served from this node's own, possibly stale, state (rule R4)."""
         self.no_evict = False
@@ -145,8 +145,8 @@ class ClientState:
         """CLIENT NO-TOUCH; remembered and shown, without effect: keys carry no access times."""
 
     def reset(self) -> None:
-        """Forget what commands have set, as RESET does. Identity and counters stay, and the user as
-        well: what becomes of that is the connection's matter."""
+        """Undo what commands have set, for RESET. The ID, counters and user stay; the connection decides
+        about the user."""
         self.name = b""
         self.resp3 = False
         self.database = 0

@@ -1,4 +1,4 @@
-"""What a client logs in with."""
+"""The credentials of an AUTH or HELLO."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ class Login:
         self.password = password
 
     def refuse_open(self) -> ErrorReply | None:
-        """Say what is wrong with an AUTH for `default` when that needs no password; None: nothing.
+        """Return the error, if any, for an AUTH as `default` when that user needs no password.
 
-        Any password is right then. But a client that gives one and no name expects that one is needed.
+        Any password is accepted then. But `AUTH password` without a name shows that the client expects one to
+        be required, so it fails as in Redis.
         """
         return NO_PASSWORD if len(self.argv) == 2 else None

@@ -1,4 +1,4 @@
-"""Texts and small parsers that all command families share, in Redis' own words."""
+"""Replies and small parsers that the local commands share, with Redis' wording."""
 
 from __future__ import annotations
 
@@ -10,38 +10,38 @@ from balsadb.kv.protocol.reply import ErrorReply, Status
 PONG: Final = Status(b"PONG")
 
 SHOWN_BYTES_MAX: Final = 128
-"""How much of a client's own words an error text repeats, as in Redis."""
+"""Bytes of a client's argument that an error reply quotes, as in Redis."""
 WORD_BYTES_MAX: Final = 64
-"""No option, subcommand or section is longer; longer arguments are not worth a change of case."""
+"""No option, subcommand or section name is longer, so longer arguments are not converted to upper case."""
 _INSTEAD: Final = {
     b"MIGRATE": b"a log entry can't wait for another server: use DUMP and RESTORE, or balsadb export",
     b"RESTORE-ASKING": b"every node has all keys, so no slot ever moves: use RESTORE",
     b"PFDEBUG": b"it looks into Redis itself: use PFCOUNT, or GET for the registers",
     b"PFSELFTEST": b"it tests Redis itself: use PFADD and PFCOUNT",
 }
-"""Why commands of Redis that are about keys will never be here, and what to use."""
+"""Redis key commands that will never be supported, each with the reason and an alternative."""
 _PRINTABLE: Final = bytes(byte if 32 <= byte < 127 else ord(".") for byte in range(256))
 
 
 def shown(text: bytes) -> bytes:
-    """Return a client's own words so that they can stand in an error line: cut, and without control bytes."""
+    """Make a client's argument safe to quote in an error reply: truncated and without control bytes."""
     return text[:SHOWN_BYTES_MAX].translate(_PRINTABLE)
 
 
 def unknown_command(argv: list[bytes]) -> ErrorReply:
-    """Refuse a name that the table lacks, in Redis' words, and say where those are that it has."""
+    """Return Redis' error for an unknown command, with a hint at what to use instead."""
     text = refusals.unknown_command(argv).text
     instead = _INSTEAD.get(word(argv[0]) if argv else b"", b"COMMAND LIST names those that it has")
     return ErrorReply(text + b"(BalsaDB has no such command; %b)" % instead)
 
 
 def word(argument: bytes) -> bytes:
-    """Return an option's name in upper case. What is too long to be one comes back as it is, cut."""
+    """Return an option name in upper case. An argument too long to be one is only truncated."""
     if len(argument) > WORD_BYTES_MAX:
         return argument[: WORD_BYTES_MAX + 1]
     return argument.upper()
 
 
 def is_plain(text: bytes) -> bool:
-    """Tell whether `text` has only visible ASCII: what names in CLIENT LIST, a line format, may hold."""
+    """Return whether `text` has only visible ASCII, as names in CLIENT LIST's line format must."""
     return not text or (text.isascii() and min(text) > 32 and max(text) < 127)

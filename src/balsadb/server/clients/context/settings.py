@@ -1,8 +1,8 @@
 """Settings of Redis that have no effect here, but that programs set and read back.
 
-Most of them say how Redis lays out its memory or how hard it works in the background. Each node checks and
-keeps them for CONFIG GET as long as it runs, and nothing else reads them. What would promise something that
-is not so, such as a limit of memory or no log on disk, is not among them: see `commands.config`.
+Most of them tune Redis' memory layout or background work. Each node validates them and keeps them in memory
+for CONFIG GET; nothing else reads them. Settings that would promise something untrue, such as a memory limit
+or no persistence, are not among them: see `commands.config`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _UNITS: Final = {
 
 
 class BadSettingError(ValueError):
-    """A value does not suit a setting. Its argument says why, in Redis' words."""
+    """A value is invalid for a setting. The exception's argument is the reason, in Redis' wording."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Number:
 
 @dataclass(frozen=True)
 class Choice:
-    """One of several words."""
+    """A setting with a fixed set of values."""
 
     default: bytes
     words: tuple[bytes, ...] = (b"yes", b"no")
@@ -78,8 +78,7 @@ class Choice:
 Setting: TypeAlias = Number | Choice
 
 TRACKED_KEYS: Final = Number(1_000_000)
-"""`tracking-table-max-keys`, which has an effect (`server.clients.services.tracking`), as the next ones
-have."""
+"""`tracking-table-max-keys`. Unlike the settings in `WITHOUT_EFFECT`, this and the next two take effect."""
 SLOWER_THAN_US: Final = Number(10_000, least=-1)
 """`slowlog-log-slower-than`."""
 SLOW_COMMANDS: Final = Number(128)
@@ -104,7 +103,7 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"stream-node-max-entries": Number(100),
     b"zset-max-listpack-entries": Number(128),
     b"zset-max-listpack-value": Number(64, memory=True),
-    # What it does in the background.
+    # Redis' background work.
     b"active-expire-effort": Number(1, least=1, most=10),
     b"activedefrag": Choice(b"no"),
     b"activerehashing": Choice(b"yes"),
@@ -115,18 +114,18 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lazyfree-lazy-server-del": Choice(b"no"),
     b"lazyfree-lazy-user-del": Choice(b"no"),
     b"lazyfree-lazy-user-flush": Choice(b"no"),
-    # What it does when `maxmemory` is reached, which is never the case here.
-    # But an LFU policy switches `server.clients.services.hotkeys` on.
+    # Redis' eviction at `maxmemory`, which never happens here. But an LFU policy turns on
+    # `server.clients.services.hotkeys`.
     b"lfu-decay-time": Number(1, most=_INT_MAX),
     b"lfu-log-factor": Number(10, most=_INT_MAX),
     b"maxmemory-policy": Choice(b"noeviction", _POLICIES),
     b"maxmemory-samples": Number(5, least=1, most=64),
-    # How it times every command, for LATENCY HISTOGRAM.
+    # Redis' per-command timing for LATENCY HISTOGRAM.
     b"latency-tracking": Choice(b"no"),
-    # When it lets others interrupt a script. Here a script has a limit of its own.
+    # When Redis lets other clients interrupt a script. Here scripts have a limit of their own.
     b"busy-reply-threshold": Number(5000),
 }
-"""The table of these settings, as Redis 7.4 checks them."""
+"""Settings that are stored but ignored, validated as Redis 7.4 does."""
 
 ALIASES: Final[Mapping[bytes, bytes]] = {
     b"hash-max-ziplist-entries": b"hash-max-listpack-entries",
@@ -136,7 +135,7 @@ ALIASES: Final[Mapping[bytes, bytes]] = {
     b"zset-max-ziplist-entries": b"zset-max-listpack-entries",
     b"zset-max-ziplist-value": b"zset-max-listpack-value",
 }
-"""Old names, each with the one in the table."""
+"""Old setting names, each with its current name."""
 
 
 class Settings:
@@ -152,7 +151,7 @@ class Settings:
         return {**self._values, **{old: self._values[name] for old, name in ALIASES.items()}}
 
     def update(self, values: Mapping[bytes, bytes]) -> None:
-        """Take values that `parse` has returned."""
+        """Store values that `parse` has validated."""
         self._values.update(values)
 
 

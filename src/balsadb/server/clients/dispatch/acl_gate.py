@@ -1,9 +1,8 @@
-"""What stands between a connection's input and its dispatcher, where users have rights.
+"""Permission checks between a connection's input and its dispatcher.
 
-Commands of `default`, who may do everything, go to the dispatcher itself, so that this costs nothing then.
-Those of other users pass a `AclGate`, and before the log-in there is a `AuthGate`. Nothing is asked per
-command,
-and the dispatcher with its MULTI and WATCH stays the same when the user changes.
+Commands of `default`, who may do everything, go straight to the dispatcher at no extra cost. Those of other
+users pass an `AclGate`, and those of an unauthenticated connection an `AuthGate`. The gate is chosen when the
+user changes, not per command, and the dispatcher keeps its MULTI and WATCH state across that change.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
 
 GUARDED_COMMANDS_MAX: Final = 256
-"""Commands that a guard lets into one group: it looks at all, and the dispatcher may take only the first."""
+"""Commands that the gate checks for one group. Limited because the dispatcher may accept only the first."""
 
 NOT_LOGGED_IN: Final = ErrorReply(b"NOAUTH Authentication required.")
 _HELLO_WITHOUT: Final = ErrorReply(
@@ -36,11 +35,11 @@ _HELLO_WITHOUT: Final = ErrorReply(
 )
 
 Sorter: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
-"""As `Dispatcher.sort`."""
+"""The signature of `Dispatcher.dispatch` and of the gates in front of it."""
 
 
 def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts) -> Sorter:
-    """Return what sorts the commands of a connection, by what its user may do now."""
+    """Return the function that dispatches a connection's commands with its current user's permissions."""
     if state.user == NO_USER:
         return AuthGate(state, counts).sort
     _, state.born = accounts.identify(state.user)
@@ -48,22 +47,22 @@ def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, count
 
 
 class AclGate:
-    """Refuses what a user may not do as far as this node knows, and marks the other commands with their user.
+    """Rejects commands that the user may not run by this node's copy of the ACL, and tags the rest.
 
-    That decides only about commands that the node answers alone. For everything else the state decides: reads
-    when they are answered, writes at their place in the log (rule S7).
+    This check is final only for commands that the node answers locally. The state machine checks the others
+    again: reads when they are served, writes at their position in the log (rule S7).
     """
 
     __slots__ = ("_born", "_dispatcher", "_user", "_users")
 
     def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher) -> None:
-        """Its user has just logged in; a later user of the name is another one."""
+        """Bind to the user who has just logged in; a later user of the same name is a different one."""
         self._users = users
         self._user, self._born = state.user, state.born
         self._dispatcher = dispatcher
 
     def sort(self, commands: list[list[bytes]]) -> CommandGroup:
-        """Sort the commands before the first one that is refused, or that one alone."""
+        """Dispatch the commands before the first forbidden one, or reject that one if it comes first."""
         account = self._users.find(self._user, self._born)
         assert account is not None
         if not account.user.on:
@@ -83,7 +82,7 @@ class AclGate:
 
 
 class AuthGate:
-    """Takes passwords, and refuses everything else. Takes one command at a time."""
+    """Accepts only AUTH, HELLO, QUIT and RESET, one command at a time."""
 
     __slots__ = ("_counts", "_state")
 
@@ -92,7 +91,7 @@ class AuthGate:
         self._counts = counts
 
     def sort(self, commands: list[list[bytes]]) -> CommandGroup:
-        """Sort the first command."""
+        """Dispatch the first command."""
         argv, state = commands[0], self._state
         group = CommandGroup(state)
         group.taken, group.ended = 1, True

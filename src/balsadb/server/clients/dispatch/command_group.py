@@ -1,4 +1,4 @@
-"""The commands of one client that are answered together, and the request that the replica gets of them."""
+"""A group of one client's commands that are answered together, and the replica request made from it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from balsadb.server.clients.context.client_state import ClientState, TrackingSta
 from balsadb.server.clients.context.login import Login
 from balsadb.server.telemetry.counters import CommandCounts
 
-# Found once here: to look into an enumeration takes as long as to count a command.
+# Cached here: looking up an enum member costs as much as counting a command.
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
 _SCRIPTING: Final = b"scripting"
@@ -24,12 +24,12 @@ _ASK: Final = RequestKind.READ
 
 
 LOCAL_NS_MAX: Final = 2_000_000
-"""A group ends when commands that the node answers alone have taken this long; other clients get their share
-then. Without it 250 KB of input can ask for many seconds of work (bad input 16)."""
+"""A group ends once its locally answered commands have taken this long, so that other clients are served.
+Without this limit 250 KB of input could cause many seconds of work (bad input 16)."""
 
 
 class CommandGroup:
-    """The sorted content of one piece of input."""
+    """The commands of one chunk of input, split into writes, reads and locally made replies."""
 
     __slots__ = (
         "answers",
@@ -61,59 +61,59 @@ class CommandGroup:
 
     def __init__(self, state: ClientState) -> None:
         self.writes: list[list[bytes]] = []
-        """For the log, flat as in `kv.protocol.batch`."""
+        """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
-        """(position in `writes` before which it stands, command)."""
+        """(number of `writes` before it, command)."""
         self.literals: list[tuple[int, bytes]] = []
-        """(answers before it, encoded reply)."""
+        """Locally made replies: (number of replica replies before it, encoded reply)."""
         self.refusal: ErrorReply | None = None
         self.refusal_encoded = b""
-        """The last error among them, and how it is written: a flood of commands has the same one often."""
+        """The latest error reply and its encoding, cached because a flood of bad commands repeats it."""
         self.block: list[list[bytes]] | None = None
-        """An EXEC of reads alone that is the only thing in the group that needs the replica."""
+        """The commands of a read-only transaction, if nothing else in the group needs the replica."""
         self.change: list[bytes] | None = None
-        """A change of the members or of the leader, or a WAIT; such a command has a group of its own."""
+        """A membership change, leadership transfer or WAIT; such a command is alone in its group."""
         self.login: Login | None = None
-        """A password to be checked, which takes a while; such a command has a group of its own."""
+        """A password to check, which is slow; such a command is alone in its group."""
         self.users: list[bytes] | None = None
-        """A change of the users, whose passwords have to be hashed first; it has a group of its own, too."""
+        """An ACL change whose passwords must be hashed first; such a command is alone in its group."""
         self.asker: tuple[bytes, int, int] | None = None
-        """The user of the commands, by name and birth, and their database; None for `default` in database 0
-        (rule S7)."""
+        """The caller's user name, creation index and database; None for `default` in database 0 (rule S7)."""
         self.costly = False
-        """True when its last command looks at many keys; the group ends with it."""
+        """True when the last command scans many keys; the group ends with it."""
         self.scripts = False
         """True when there may be scripts among the commands."""
         self.answers = 0
-        """Replies that the replica has to give."""
+        """Number of replies that the replica has to give."""
         self.size = 0
         """Bytes of all arguments."""
         self.closing = False
-        """True when the client asked to be disconnected; nothing after it is looked at."""
+        """True when the connection is to be closed; later commands are ignored."""
         self.tracker: TrackingState | None = None
-        """What its client wants to hear of the keys that it reads."""
+        """The client's tracking state, if the keys that the group reads are to be tracked."""
         self.readonly = state.readonly
         self.resp3 = state.resp3
         self.database = state.database
-        """What was in force for the commands that the replica has to answer."""
+        """The connection's settings as they apply to the commands that the replica answers."""
         self.silent = False
-        """True when the client wants no replies to them."""
+        """True when CLIENT REPLY suppresses the group's replies."""
         self.then: Callable[[Reply], Reply] | None = None
-        """Makes of the last answer of the group what the client is told. What follows waits for it."""
+        """Turns the group's last reply into the one that the client gets. Later commands wait for it."""
         self.waits = False
-        """True for a single command that may wait until a key has something for it."""
+        """True for a blocking command, which is alone in its group."""
         self.ended = False
         """True when the commands that follow belong to another group."""
         self.taken = 0
-        """Commands looked at."""
+        """Number of commands consumed from the input."""
         self.until_ns = 0
-        """When the node's own commands have taken long enough; 0 before the first one."""
+        """Deadline for locally answered commands; 0 before the first one."""
 
     def take(self, command: Command, argv: list[bytes]) -> None:
         """Add a command that the replica answers."""
         inner = lookup(argv[ONCE_ARGUMENTS]) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
-            self.scripts = self.ended = True  # it may take long, so others get their turn between two
+            # A script may take long, so other clients are served between two.
+            self.scripts = self.ended = True
         if command.kind is _WRITE:
             self.writes.append(argv)
         else:
@@ -127,10 +127,10 @@ class CommandGroup:
         self.size = size
 
     def say(self, state: ClientState, counts: CommandCounts, reply: Reply) -> None:
-        """Answer the last command without the replica."""
+        """Add a locally made reply to the latest command."""
         if type(reply) is ErrorReply:
             counts.refused(lookup(state.last_command), reply)
-        if self.silent and type(reply) is not MultiReply:  # what SUBSCRIBE says is heard in any case
+        if self.silent and type(reply) is not MultiReply:  # SUBSCRIBE's confirmations are never suppressed
             return
         if type(reply) is not ErrorReply:
             self.literals.append((self.answers, encode_reply(reply, state.resp3)))
@@ -140,7 +140,7 @@ class CommandGroup:
         self.literals.append((self.answers, self.refusal_encoded))
 
     def stands_alone(self) -> bool:
-        """Give the last command a group of its own; False: that is the next one."""
+        """End the group. If the latest command is not its only one, put that back and return False."""
         self.ended = True
         if self.taken == 1:
             return True
@@ -148,7 +148,7 @@ class CommandGroup:
         return False
 
     def count_time(self) -> None:
-        """End the group when the node's own commands took long enough; the first one starts the clock."""
+        """End the group if its local commands have used up their time; the first call starts the clock."""
         now = monotonic_ns()
         if not self.until_ns:
             self.until_ns = now + LOCAL_NS_MAX
@@ -156,17 +156,17 @@ class CommandGroup:
             self.ended = True
 
     def log_block(self) -> None:
-        """Let an EXEC of reads go through the log after all, because other commands share the group."""
+        """Send a read-only transaction through the log after all, because other commands share its group."""
         assert self.block is not None
         header = [b"EXEC", b"%d" % len(self.block)]
         block = [header, *self.block]
-        # The block is the first of the group that needs the replica, so everything else stands behind it.
+        # The transaction is the group's first command that needs the replica, so all others follow it.
         self.writes[:0] = block
         self.reads = [(position + len(block), argv) for position, argv in self.reads]
         self.block = None
 
     def sign(self, user: bytes, born: int) -> None:
-        """Mark everything that the replica answers with its user and database."""
+        """Tag the commands for the replica with their user and database."""
         self.asker = user, born, self.database
         sign = [RUN_AS, user, b"%d" % born, b"%d" % self.database]
         self.reads = [(position, sign + argv) for position, argv in self.reads]
@@ -193,7 +193,7 @@ class CommandGroup:
 
 
 def names_of(request: Request) -> list[bytes]:
-    """Return the names of the commands that a request's replies belong to, as they came."""
+    """Return the command name for each reply of a request, in the order in which the client sent them."""
     if request.transaction:
         return [EXEC]
     if request.kind is not RequestKind.WRITE:
@@ -217,6 +217,6 @@ def names_of(request: Request) -> list[bytes]:
 
 
 def _name(argv: list[bytes]) -> bytes:
-    """Return the name of a command as rights are given to it (`kv.apply.acl`)."""
+    """Return a command's name as ACL rules know it (`kv.apply.acl`)."""
     name = argv[RUN_AS_ARGUMENTS] if argv[0] == RUN_AS else argv[0]
     return b"ACL" if name.startswith(b"ACL.") else name

@@ -1,7 +1,7 @@
-"""What one piece of a connection's input asks for: the step from commands to a request.
+"""Turns a chunk of a connection's commands into a group, from which a request is made.
 
-A `Dispatcher` belongs to one connection. It sorts the commands of a piece of input into writes, reads, and
-replies that are known at once, without touching a socket.
+A `Dispatcher` belongs to one connection. It splits the commands into writes, reads and replies that are known
+immediately, without touching a socket.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.transaction import Transactions
 from balsadb.server.telemetry.counters import UNKNOWN_COMMAND, CommandCounts
 
-# Found once here: to look into an enumeration takes as long as to count a command.
+# Cached here: looking up an enum member costs as much as counting a command.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _TRANSACTION: Final = Kind.TRANSACTION
@@ -44,7 +44,7 @@ _DEFAULT: Final = DEFAULT
 _WAITING: Final = frozenset(
     name for command in COMMANDS.values() if command.waits for name in (command.name, command.name.lower())
 )
-"""Commands that may wait, also inside of a ONCE."""
+"""Names of the blocking commands, for recognizing them inside a ONCE."""
 
 _ONLY_LISTENING: Final = (
     b"ERR Can't execute '%b': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
@@ -54,29 +54,29 @@ _ONLY_LISTENING: Final = (
 CHANGES: Final = frozenset({b"ADD", b"REMOVE", b"REPLACE", b"TRANSFER"})
 """Subcommands of RAFT whose outcome the whole cluster decides."""
 _WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
-"""Commands that may have a password with them."""
+"""Commands that may carry a password."""
 _ONCE: Final = COMMANDS[b"ONCE"]
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 _OBJECT: Final = COMMANDS[b"OBJECT"]
 _ENDING: Final = frozenset({b"QUIT", b"RESET"})
-"""Commands that run at once inside of MULTI, too."""
+"""Commands that run immediately even inside MULTI."""
 _COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
-"""Commands that wait until more nodes have what the connection has written."""
+"""Commands that block until more nodes have the connection's writes."""
 _ABOUT_KEYS: Final = frozenset({b"TRACKING", b"CACHING"})
-"""Subcommands of CLIENT that decide which keys of the commands behind them are remembered."""
+"""Subcommands of CLIENT that decide which keys of later commands are tracked."""
 _OF_NODE: Final = memory.OF_NODE | {b"HELP"}
-"""Subcommands of MEMORY that the node answers alone."""
+"""Subcommands of MEMORY that the node answers locally."""
 _ABOUT_DEFAULT: Final = ([b"ACL.LIST"], [b"ACL.GETUSER", b"default"])
 _RESET: Final = Status(b"RESET")
 
 
 def _as_it_is(reply: Reply) -> Reply:
-    """Tell a client the answer, for which everything behind it has waited."""
+    """Return the reply unchanged. As a group's `then`, this only makes later commands wait."""
     return reply
 
 
 class Dispatcher:
-    """Sorts the commands of one connection."""
+    """Splits the commands of one connection into groups."""
 
     __slots__ = ("_counts", "_log_out", "_open", "_state", "_view", "transactions")
 
@@ -88,9 +88,9 @@ class Dispatcher:
         log_out: Callable[[], None] | None = None,
         is_open: bool = True,
     ) -> None:
-        """`log_out` is called at a RESET, where there are users; without it there are no passwords.
+        """`log_out` is called for RESET on a node that has users; without it no passwords are checked.
 
-        `is_open` tells whether `default` needs none.
+        `is_open` is True if `default` needs no password.
         """
         self._state = state
         self._open = is_open
@@ -100,10 +100,9 @@ class Dispatcher:
         self.transactions = Transactions(state, view, counts)
 
     def sort(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
-        """Sort a non-empty list of commands that arrived together; `CommandGroup.taken` says how many of
-        them.
+        """Make a group from the start of a non-empty command list; its `taken` says how many it consumed.
 
-        They are those of a user, by name and birth.
+        `user` and `born` are the caller's name and the log index at which that user was created.
         """
         if self._state.subscribed and not self._state.resp3 and any(self._state.subscribed.values()):
             return self._sort_subscribed(commands[0])
@@ -117,7 +116,7 @@ class Dispatcher:
         counted = 0
         for argv in commands:
             command = lookup(argv[0])
-            if command is not running:  # commands are counted by runs of the same one
+            if command is not running:  # the statistics are updated once per run of the same command
                 if counted < group.taken:
                     self._counts.add(running, group.taken - counted)
                 running, counted = command, group.taken
@@ -150,7 +149,7 @@ class Dispatcher:
                 self._local(group, command, argv)
             if group.ended:
                 break
-        # What `add` does, without a call: this happens for every piece of input.
+        # `CommandCounts.add`, inlined because this runs for every chunk of input.
         self._counts.received[UNKNOWN_COMMAND if running is None else running.name] += group.taken - counted
         if group.block is not None and group.answers > 1:
             group.log_block()
@@ -159,14 +158,13 @@ class Dispatcher:
         return group
 
     def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
-        """Tell whether a command of the state has a subcommand whose answer this node knows."""
+        """Return whether this subcommand of a state machine command needs data that only the node has."""
         if command is _OBJECT:
             return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.uses.counting
         return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _sort_subscribed(self, argv: list[bytes]) -> CommandGroup:
-        """Sort a command of a client of RESP2 that listens: few are allowed, since their replies look
-        alike."""
+        """Dispatch a command of a RESP2 subscriber. Few are allowed, since replies look like messages."""
         group = CommandGroup(self._state)
         group.taken, group.ended = 1, True
         command = lookup(argv[0])
@@ -185,7 +183,7 @@ class Dispatcher:
         return group
 
     def _wait(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Take a command that may wait; what stands around it is another group."""
+        """Add a blocking command, which gets a group of its own."""
         if not group.stands_alone():
             return
         group.take(command, argv)
@@ -203,7 +201,7 @@ class Dispatcher:
         return group
 
     def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
-        """Take a command that waits for the whole cluster; `waits`: until its client is unblocked."""
+        """Add a command that waits for the whole cluster. With `waits` it is a blocking command."""
         if group.stands_alone():
             group.waits, group.then = waits, _as_it_is if waits else None
             group.change = argv
@@ -211,7 +209,7 @@ class Dispatcher:
             group.size = sum(map(len, argv))
 
     def _take_passwords(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Take an AUTH, HELLO or ACL; while one works on passwords, all behind it wait."""
+        """Add an AUTH, HELLO or ACL. If it has to check or hash a password, later commands wait."""
         if command.name == b"ACL":
             login, users = None, argv if word(argv[1]) in acl.CHANGES and not acl.refuse_arity(argv) else None
         else:
@@ -222,7 +220,7 @@ class Dispatcher:
             group.login, group.users = login if isinstance(login, Login) else None, users
 
     def _local(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Answer a command that concerns this node alone."""
+        """Handle a command that needs the node's or the connection's own state."""
         state = self._state
         if command.subcommands:
             state.subcommand = b"%b|%b" % (command.name, word(argv[1]) if len(argv) > 1 else b"")
@@ -230,7 +228,7 @@ class Dispatcher:
         if group.answers == 0:
             group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
         elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
-            group.ended = True  # what came before READONLY, HELLO, SELECT or RESET is answered as of then
+            group.ended = True  # commands before READONLY, HELLO, SELECT or RESET keep the old settings
         about_keys = command.name == b"CLIENT" and word(argv[1]) in _ABOUT_KEYS
         if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
             group.ended = True
@@ -247,7 +245,7 @@ class Dispatcher:
         elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
             asked = [b"ACL." + word(argv[1]), *argv[2:]]
             if self._open and asked in _ABOUT_DEFAULT:
-                asked.append(b"nopass")  # the password of `default` is the node's matter
+                asked.append(b"nopass")  # the password of `default` is node configuration, not replicated
             group.reads.append((len(group.writes), asked))
             group.answers += 1
         elif command.name == b"CONFIG" and (events := events_of(argv)) is not None:
@@ -258,17 +256,17 @@ class Dispatcher:
             kept = b"d" if self._view.events & FOLLOWED else b""  # for clients that follow changes
             group.writes.append([b"CONFIG.EVENTS", events + kept])
             group.answers += 1
-            group.then, group.ended = _as_it_is, True  # a CONFIG GET behind it must know
+            group.then, group.ended = _as_it_is, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
-            group.take(command, argv)  # the state knows whether the key is there
+            group.take(command, argv)  # only the state machine knows whether the key exists
             group.then = partial(self._view.registry.uses.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
-            # Chance comes from here: a state machine has none (rule S4).
+            # The random seed comes from here because the state machine must be deterministic (rule S4).
             group.reads.append((len(group.writes), [b"RAFT.RANDOMKEY", urandom(8)]))
             group.answers += 1
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
-            # A leader that has just died must not be named: this read waits until a majority has heard it.
+            # A leader that has just died must not be reported: this read waits until a quorum confirms it.
             group.reads.append((len(group.writes), [b"DBSIZE"]))
             group.answers += 1
             group.then, group.ended = partial(self._see, argv), True
@@ -276,7 +274,7 @@ class Dispatcher:
             group.say(self._state, self._counts, OK)
             group.closing = group.ended = True
         elif command.name == b"CLIENT" and word(argv[1]) == b"PAUSE" and not group.stands_alone():
-            return  # what came before must not wait
+            return  # earlier commands must not be paused
         elif command.name == b"CLIENT" and word(argv[1]) == b"REPLY" and len(argv) == 3:
             if group.stands_alone():
                 self._choose_replies(group, argv)
@@ -289,7 +287,7 @@ class Dispatcher:
             self._view.registry.forget(self._state)
             group.say(self._state, self._counts, _RESET)
             if self._log_out is not None:
-                group.ended = True  # what follows comes from another user, or from none
+                group.ended = True  # later commands run as another user, or unauthenticated
                 self._log_out()
         else:
             database, began = self._state.database, monotonic_ns()
@@ -300,15 +298,15 @@ class Dispatcher:
                 self.transactions.change_database()
 
     def _see(self, argv: list[bytes], reply: Reply) -> Reply:
-        """Answer a command of this node alone behind the answer to something else."""
+        """Run a local command once the read before it has completed; that read's reply is dropped."""
         return run(self._state, self._view, argv)
 
     def _track(
         self, group: CommandGroup, interest: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
-        """Note whether the keys are remembered that a group reads; returns the commands that this is true of.
+        """Decide whether the keys that a group reads are tracked; return the commands that this covers.
 
-        What CLIENT CACHING says is about the next command, or about all of the next transaction.
+        CLIENT CACHING applies to the next command, or to the whole of the next transaction.
         """
         group.tracker = interest if interest.remembers else None
         if not interest.caching:
@@ -321,7 +319,7 @@ class Dispatcher:
     # ------------------------------------------------------------ CLIENT REPLY
 
     def _hush(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
-        """Let the client hear nothing of a group; returns the commands that this is true of."""
+        """Suppress a group's replies; return the commands that this covers."""
         group.silent = True
         if self._state.replies is Replies.NONE:
             return commands
@@ -329,7 +327,7 @@ class Dispatcher:
         return commands[:1]
 
     def _choose_replies(self, group: CommandGroup, argv: list[bytes]) -> None:
-        """CLIENT REPLY ON, OFF or SKIP, which is about the next command alone."""
+        """Handle CLIENT REPLY ON, OFF or SKIP. SKIP applies to the next command only."""
         state = self._state
         match word(argv[2]):
             case b"ON":
@@ -344,9 +342,9 @@ class Dispatcher:
 
 
 def _refuse_once(argv: list[bytes]) -> ErrorReply | None:
-    """Return why a ONCE can't run, whatever the state is: it would be refused there, but in the log by then.
+    """Return the error for a ONCE that can never run, so that it is rejected before it reaches the log.
 
-    And what is no command may be a password.
+    An unknown inner command might be a password, which must not be logged.
     """
     if len(argv[4]) == len(EXEC) and argv[4].upper() == EXEC:
         return EXEC_WITHOUT_MULTI

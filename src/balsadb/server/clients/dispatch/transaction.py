@@ -20,7 +20,7 @@ from balsadb.server.clients.context.replies import word
 from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.telemetry.counters import CommandCounts
 
-# Found once here: to look into an enumeration takes as long as to count a command.
+# Cached here: looking up an enum member costs as much as counting a command.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
@@ -31,15 +31,15 @@ QUEUED_COMMANDS_MAX: Final = 65_536
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Bytes of all commands in one MULTI; more make it fail."""
 QUEUED_COMMAND_BYTES: Final = 100
-"""What a queued command takes besides its arguments, at least."""
+"""Minimum memory overhead of a queued command, on top of its arguments."""
 _HARMLESS: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
-"""Commands of the node alone that may stand inside MULTI: it answers them when the rest is done."""
+"""Local commands that are allowed inside MULTI: the node answers them after the rest has run."""
 _NO_VERSION: Final = b"-"
-"""No key ever has it."""
+"""A key version that never matches."""
 WATCHED_KEYS_MAX: Final = 4_096
 """Keys that a connection watches at a time."""
 WATCHED_BYTES_MAX: Final = 1024 * 1024
-"""Bytes of these keys: they travel with the EXEC in its log entry."""
+"""Total size of a connection's watched keys, which are part of the EXEC's log entry."""
 
 _NESTED: Final = ErrorReply(b"ERR MULTI calls can not be nested")
 _DISCARD_WITHOUT: Final = ErrorReply(b"ERR DISCARD without MULTI")
@@ -57,23 +57,23 @@ class Transaction:
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
-        """Those that the replica answers."""
+        """Commands that the replica answers."""
         self.local: list[tuple[int, Callable[[], Reply]]] = []
-        """(commands before it, what answers it) of those that the node answers."""
+        """Locally answered commands: (number of `commands` before it, function that makes the reply)."""
         self.size = 0
         self.writes = False
         """True when at least one of the commands changes something."""
         self.failed = False
-        """True after a refused command: EXEC then discards everything, as in Redis."""
+        """True after a rejected command: EXEC then discards everything, as in Redis."""
         self.select: list[bytes] | None = None
-        """The last SELECT among them, which holds for the connection behind EXEC."""
+        """The transaction's last SELECT, which stays in effect after EXEC."""
 
     def __len__(self) -> int:
         """Return how many commands are queued."""
         return len(self.commands) + len(self.local)
 
     def complete(self, reply: Reply) -> Reply:
-        """Put the node's own answers among those of the replica, if the transaction was done."""
+        """Merge the local replies into those of the replica, if the transaction ran."""
         if not isinstance(reply, list):
             return reply
         replies: list[Reply] = []
@@ -99,7 +99,7 @@ class Transactions:
         self._watched: dict[bytes, bytes] = {}
         """The version that each watched key had at its first WATCH (rule S7)."""
         self._changed = False
-        """True when a key changed between two WATCHes, or one got no answer: EXEC must do nothing then."""
+        """True if a key changed between two WATCHes, or a WATCH failed: EXEC must then do nothing."""
 
     @property
     def queued_bytes(self) -> int:
@@ -110,15 +110,15 @@ class Transactions:
         return transaction.size + QUEUED_COMMAND_BYTES * len(transaction)
 
     def take(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Take a command that stands inside of MULTI, or begins or ends one."""
+        """Handle a command that is inside MULTI, or that starts or ends a transaction."""
         _AROUND_MULTI.get(command.name, Transactions._queue)(self, group, command, argv)
 
     def refuse(self, group: CommandGroup, refusal: ErrorReply, argv: list[bytes]) -> None:
-        """Answer a command with an error. An open MULTI fails by it, and ends if that was its EXEC."""
+        """Answer a command with an error. This fails an open MULTI, and ends it if the command was EXEC."""
         if _is_exec(argv) or (lookup(argv[0]) is _ONCE and _is_exec(argv[4:])):
-            # A client that does not look at errors must not queue what it means to run.
+            # Otherwise a client that ignores errors would keep queueing commands that it expects to run.
             self.end()
-            if lookup(argv[0]) is not _ONCE:  # as Redis says it
+            if lookup(argv[0]) is not _ONCE:  # Redis' wording
                 why = refusal.text.removeprefix(b"ERR ")
                 refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
@@ -127,7 +127,7 @@ class Transactions:
         group.count_time()
 
     def change_database(self) -> None:
-        """Note that the watched keys are in another database than the commands that follow."""
+        """Make the next EXEC fail if keys are watched, because SELECT has left their database."""
         self._changed |= bool(self._watched)
 
     def _multi(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
@@ -143,7 +143,7 @@ class Transactions:
         assert transaction is not None
         answer: Callable[[], Reply] | None = None
         if command.name == b"SELECT" and not self._watched:
-            transaction.writes = True  # the others are in another database behind it
+            transaction.writes = True  # a SELECT changes the database of later commands, which needs the log
             transaction.select = argv
         elif command.name in _HARMLESS or (command.name == b"CONFIG" and events_of(argv) is None):
             answer = partial(run, self._state, self._view, argv)
@@ -155,7 +155,7 @@ class Transactions:
             or b"no_multi" in command.flags
             or (command is _MEMORY and word(argv[1]) in memory.OF_NODE)
         ):
-            # Answers of one node must not get into the log (rule S4).
+            # Node-specific results must not get into the log (rule S4).
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
         elif command.subcommands:
@@ -186,7 +186,7 @@ class Transactions:
             group.say(self._state, self._counts, OK)
 
     def _once(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Inside MULTI: end it by `ONCE id sequence ack EXEC`; nothing else is allowed of ONCE (rule S2)."""
+        """End a MULTI with `ONCE id sequence ack EXEC`, the only ONCE allowed inside one (rule S2)."""
         if len(argv) != 5 or argv[4].upper() != EXEC:
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
@@ -197,17 +197,17 @@ class Transactions:
         if transaction.failed:
             group.say(self._state, self._counts, _ABORTED)
             return
-        # Through the log even without a command: what an EXEC of nothing says is kept as any other reply. And
-        # even when it can't run any more: an earlier attempt may have, and then its reply is repeated.
+        # Even an empty transaction goes through the log, so that the session stores its reply. So does one
+        # whose WATCH has failed: an earlier attempt may have run, and then its reply is repeated.
         group.writes.append([ONCE_EXEC, *argv[1:4], b"%d" % len(transaction.commands), *conditions])
         group.writes += transaction.commands
         self._await(group, transaction)
         group.size += transaction.size + sum(map(len, argv))
 
     def _await(self, group: CommandGroup, transaction: Transaction) -> None:
-        """Count on the answer to an EXEC."""
+        """Expect the replica's reply to an EXEC."""
         group.answers += 1
-        group.scripts = True  # or others: it would take as long to look
+        group.scripts = True  # assumed, because checking would cost as much as it saves
         if transaction.local:
             group.then = transaction.complete
             group.ended = True
@@ -242,7 +242,7 @@ class Transactions:
         return [word for watched in self._watched.items() for word in watched]
 
     def end(self) -> None:
-        """Be outside of a transaction, with no key watched."""
+        """Leave the transaction and unwatch all keys."""
         self.current = None
         self._state.queued = -1
         self._watched, self._changed = {}, False
@@ -250,14 +250,14 @@ class Transactions:
     # ------------------------------------------------------------------- WATCH
 
     def _watch(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Have the versions of keys read. What follows belongs to the next group, which knows them."""
+        """Read the versions of the keys. Later commands wait in the next group until those are known."""
         keys = list(dict.fromkeys(argv[1:]))
         if self.current is not None:
             group.say(self._state, self._counts, _WATCH_INSIDE)
             return
         known = len(self._watched.keys() | keys)
         if known > WATCHED_KEYS_MAX or sum(map(len, self._watched)) + sum(map(len, keys)) > WATCHED_BYTES_MAX:
-            self._changed = True  # a client that does not look at errors must not lose an update
+            self._changed = True  # a client that ignores errors must not lose an update
             group.say(self._state, self._counts, _TOO_MANY_WATCHED)
             return
         group.reads.append((len(group.writes), [b"RAFT.VERSIONS", *keys]))
@@ -267,7 +267,7 @@ class Transactions:
         group.ended = True
 
     def _take_versions(self, keys: list[bytes], versions: Reply) -> Reply:
-        """Take the versions that a WATCH has read; returns its answer."""
+        """Record the versions that a WATCH has read, and return its reply."""
         if not isinstance(versions, list):
             self._changed = True
             return versions

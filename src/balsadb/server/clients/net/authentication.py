@@ -1,6 +1,6 @@
-"""Commands with passwords on a connection that is logged in: AUTH, HELLO and ACL SETUSER.
+"""Commands that carry passwords, on an authenticated connection: AUTH, HELLO and ACL SETUSER.
 
-To check or hash a password takes a while, and all that the client has sent behind the command waits.
+Checking or hashing a password is slow, and the client's later commands wait for it.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from balsadb.server.clients.net.registry import ClientRegistry
 def log_in(
     connection: Client, registry: ClientRegistry, logins: Logins, request: Request, login: Login
 ) -> Attempt | None:
-    """Have the password of an AUTH or HELLO checked; return the attempt, unless no password is needed.
+    """Start checking the password of an AUTH or HELLO; return the attempt, or None if none is needed.
 
-    `request` is not for the replica: it stands in line for its answer.
+    `request` never goes to the replica: it only holds the reply's position in the reply queue.
     """
     checked = partial(_checked, connection, registry, request, login)
     if login.user == DEFAULT and logins.accounts.open:
@@ -37,7 +37,7 @@ def log_in(
 def _checked(
     connection: Client, registry: ClientRegistry, request: Request, login: Login, refusal: ErrorReply | None
 ) -> None:
-    """Take what came of a log-in; a refused one changes nothing."""
+    """Apply the result of a password check. A failed login leaves the connection's user unchanged."""
     if connection.transport is None:
         return
     state = connection.state
@@ -56,7 +56,7 @@ def _checked(
 
 
 def change_users(connection: Client, registry: ClientRegistry, logins: Logins, request: Request) -> None:
-    """Have the passwords of an ACL SETUSER hashed, and only then bring it to the replica."""
+    """Hash the passwords of an ACL SETUSER, and only then submit it to the replica."""
 
     def submit(loggable: Loggable) -> None:
         if connection.transport is None:

@@ -1,4 +1,4 @@
-"""A connected client, as the parts of a node see it that look after all clients."""
+"""The interface of a client connection that the registry, scheduler and sweeper use."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from balsadb.server.clients.context.client_state import ClientState
 
 
 class Client:
-    """The base of `connection.ClientConnection`.
+    """The base class of `connection.ClientConnection`.
 
-    A base class and no protocol, so that compiled code does not look its methods up by name.
+    It is a base class rather than a protocol so that compiled code calls its methods without a name lookup.
     """
 
     __slots__ = (
@@ -26,58 +26,58 @@ class Client:
 
     def __init__(self) -> None:
         self.buffered_bytes = 0
-        """Memory of an unfinished command, an open MULTI and unread replies, as the registry knows it."""
+        """Memory of an unfinished command, an open MULTI and unread replies, as last reported."""
         self.marked = False
         """True while the registry will flush this connection at the end of the turn."""
         self.stuck_since_ms = 0
-        """Since when a command is incomplete or the client takes no reply; 0 when neither is the case."""
+        """Since when a command has been incomplete or the client has read no reply; otherwise 0."""
         self.noticed_ms = -1
-        """`last_command_ms` of the state when the sweeper looked last; -1 before that."""
+        """`state.last_command_ms` as of the last sweep; -1 before the first."""
         self.quiet_since_ms = 0
-        """When the sweeper has seen it change."""
+        """Monotonic time at which the sweeper last saw the client active."""
         self.transport: asyncio.Transport | None = None
         self.state = ClientState(0)
 
     @property
     def written(self) -> int:
-        """Log index of the newest write of the client that was answered; 0 for none."""
+        """Log index of the client's latest answered write; 0 for none."""
         raise NotImplementedError
 
     @property
     def awaits_answers(self) -> bool:
-        """Tell whether the node owes this client something."""
+        """Whether the client has commands in flight."""
         raise NotImplementedError
 
     def flush(self) -> None:
-        """Write what is ready, in order, with one write. Called by the registry at the end of a turn."""
+        """Send the replies that are ready, in order and in one write. Called at the end of a turn."""
         raise NotImplementedError
 
     def go_on(self) -> None:
-        """Take more of what has come, or read again. Called by the scheduler in this client's turn."""
+        """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
         raise NotImplementedError
 
     def pass_on_gathered(self) -> None:
-        """Pass on what was parsed of the input that had to wait."""
+        """Dispatch the commands that were parsed from deferred input."""
         raise NotImplementedError
 
     def push(self, data: bytes) -> None:
-        """Send the client something that it has subscribed to, behind what it was sent before."""
+        """Queue a push message after the client's earlier replies."""
         raise NotImplementedError
 
     def answered(self) -> None:
-        """Note that a request of this connection has its replies."""
+        """Schedule a flush because a request of this connection has its replies."""
         raise NotImplementedError
 
     def user_changed(self) -> None:
-        """Have the commands that follow taken as the connection's user may give them."""
+        """Apply the permissions of the connection's current user to the commands that follow."""
         raise NotImplementedError
 
     def unblock(self, refusal: ErrorReply | None = None) -> bool:
-        """End the wait of the command under way, if it is one that waits; tell whether it was."""
+        """Unblock the command in flight if it is a blocking command; return whether it was blocked."""
         raise NotImplementedError
 
     def weigh(self) -> None:
-        """Tell the registry how much memory this client takes, when that has changed."""
+        """Report this client's memory use to the registry if it has changed."""
         raise NotImplementedError
 
     def why_stuck(self, now_ms: int) -> str | None:
@@ -85,21 +85,21 @@ class Client:
         raise NotImplementedError
 
     def throttle(self) -> None:
-        """Stop reading from this client, because the node as a whole holds too much."""
+        """Stop reading from this client because the node is overloaded."""
         raise NotImplementedError
 
     def close_after_replies(self) -> None:
-        """Take no more commands, and close when those before have their replies."""
+        """Accept no more commands, and close once the earlier ones are answered."""
         raise NotImplementedError
 
     def take_no_more(self) -> None:
-        """Forget what was read and has not begun, and close."""
+        """Discard the commands that were parsed but not dispatched, and close after the pending replies."""
         raise NotImplementedError
 
     def drop(self) -> None:
-        """Close at once, and give up everything that is kept for this client."""
+        """Close immediately and free the client's buffers."""
         raise NotImplementedError
 
     def fail(self, error: Exception) -> None:
-        """Close a client at which the node failed, so that all the others are served."""
+        """Log an unexpected exception and close this connection only."""
         raise NotImplementedError

@@ -1,8 +1,8 @@
 """One client connection: bytes in, requests to the replica, replies out in order.
 
-No task, future or exception per command. A piece of input becomes at most one `Request`; replies that
-need no replica (PING, errors, QUEUED) stand in line with it as ready-made bytes. Replies leave in the
-order of the commands, with one write per connection and turn.
+There is no task, future or exception per command. A chunk of input becomes at most one `Request`; replies
+that need no replica (PING, errors, QUEUED) are queued with it as encoded bytes. Replies are sent in command
+order, with one write per connection and turn.
 """
 
 from __future__ import annotations
@@ -31,43 +31,45 @@ from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
 
 UNANSWERED_COMMANDS_MAX: Final = 2_048
-"""Past this many unanswered commands a connection is not read until half of them are answered. They are
-answered together, and how long the answers are is not known before."""
+"""With more commands in flight a connection is not read until half of them are answered. They are answered
+together, and the size of their replies is not known in advance."""
 UNANSWERED_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The same for the bytes of unanswered commands."""
+"""With more bytes of commands in flight a connection is not read until half of them are answered."""
 UNSENT_BYTES_HIGH: Final = 64 * 1024
-"""With more that the kernel does not take, a client is behind: nothing more is encoded for it, and what it
-holds counts. Small, because there may be thousands of them."""
+"""High-water mark of the transport's write buffer. Above it a client is write-blocked: no more replies are
+encoded for it, and its buffers count against the memory limit. Small, because there may be thousands of such
+clients."""
 INPUT_AHEAD_BYTES: Final = 1024 * 1024
-"""Many clients write a whole pipeline before they read. So one that is behind is still read, but its commands
-wait, which as a rule take less memory than their replies. With more of them than this some are run."""
+"""Many clients write a whole pipeline before they read. So a write-blocked client is still read, but its
+commands are deferred, as they usually take less memory than their replies. With more deferred input than
+this, some of them are run."""
 COMMANDS_AHEAD_MAX: Final = 256
-"""How many of them at a time."""
+"""Commands of a write-blocked client that are run at a time."""
 REPLIES_AHEAD_BYTES: Final = 8 * 1024 * 1024
-"""Bytes of replies that are encoded for it then: those to a million and a half of SETs."""
+"""Bytes of replies encoded for a write-blocked client that keeps sending: enough for 1.5 million SETs."""
 INPUT_SLICE_BYTES: Final = 16 * 1024
-"""Input is parsed in slices of this. 256 KiB of the shortest commands, which is what one read may give, would
-keep all other clients waiting for 50 ms."""
+"""Input is parsed in slices of this size. One read can return 256 KiB, and that much of the shortest commands
+would delay all other clients by 50 ms."""
 LATE_SLICE_BYTES: Final = 2 * 1024
-"""The same for input that had to wait: one slice with commands, then the next client has its turn."""
+"""Slice size for deferred input. After one slice that yields commands, the next client is served."""
 FULL_MS_MAX: Final = 5_000
 """A client that holds `PIPELINE_BYTES_MAX` and reads nothing is closed after this time."""
 STUCK_MS_MAX: Final = 30_000
-"""A client with an incomplete command, or one that takes no reply, is closed after this."""
+"""A client that leaves a command incomplete, or reads no reply, is closed after this time."""
 WAITING_INPUT_BYTES: Final = 64 * 1024
-"""Bytes that are read of a client whose command waits: without reading, its end would not be noticed."""
+"""Bytes that are still read from a client in a blocking command; otherwise a disconnect goes unnoticed."""
 SMALL_INPUT_BYTES: Final = 512
-"""A client that sends no more than this at a time need not wait behind clients that send much."""
+"""A client that sends at most this much at a time does not queue behind clients that send a lot."""
 
 PUSHED_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Messages that a subscriber may leave unread; one that leaves more is closed, as in Redis."""
+"""Bytes of push messages that a subscriber may leave unread; beyond that it is closed, as in Redis."""
 
 
 class ClientConnection(Client):
     """The protocol object of one client.
 
-    It has the callbacks of `asyncio.Protocol` without being one: the compiler makes a fast class only of one
-    whose bases it knows (docs/architecture/native.md).
+    It implements the callbacks of `asyncio.Protocol` without inheriting from it: mypyc makes a native class
+    only if it compiles the base classes too (docs/architecture/native.md).
     """
 
     __slots__ = (
@@ -97,27 +99,27 @@ class ClientConnection(Client):
         self._order = ConnectionOrder(self)
         self._replies = ReplyQueue(registry.counts)
         self._attempt: Attempt | None = None
-        """The log-in that was last begun."""
+        """The latest password check, which is cancelled when the connection closes."""
         self._todo: list[list[bytes]] = []
-        """Commands that were read and belong to a later group."""
+        """Commands that were parsed but belong to a later group."""
         self._late = InputBuffer()
-        """While there is any, or anything in `_todo`, only a client that is behind is read."""
+        """Input not parsed yet. While it or the backlog has anything, only a write-blocked client is read."""
         self._gathered = 0
-        """Bytes of it whose commands are in `_todo` and were not passed on yet."""
+        """Bytes of deferred input that were parsed into the backlog but not dispatched yet."""
         self._eof = False
         """True when the client has closed its sending side."""
         self._closing = False
-        """True when the connection closes as soon as everything in `_out` was written."""
+        """True when the connection closes as soon as all queued replies are written."""
         self._reading_paused = False
         self._behind = False
         """True while the client does not read its replies."""
         self._given = self._taken = 0
-        """Bytes of all replies, and how many of them the kernel had taken when the sweeper looked last."""
+        """Bytes written to the transport, and how many of them the kernel had accepted at the last sweep."""
         self._unread = 0
-        """Bytes of the replies that wait because the client does not read."""
+        """Bytes of the replies that are queued because the client does not read."""
         self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
         self._guard: Sorter | None = None
-        """What stands before the dispatcher, unless the user may do everything."""
+        """The permission check in front of the dispatcher; None for `default`, who may do everything."""
 
     # ------------------------------------------------------- asyncio callbacks
 
@@ -137,39 +139,39 @@ class ClientConnection(Client):
             self.user_changed()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the client. Writes under way may still happen; their replies go nowhere."""
+        """Forget the client. Writes in flight may still commit; their replies are discarded."""
         self._let_go()
         self._registry.closed(self)
 
     def drop(self) -> None:
-        """Close at once, and give up everything that is kept for this client."""
+        """Close immediately and free the client's buffers."""
         if self.transport is not None:
             self.transport.abort()
         self._let_go()
 
     def fail(self, error: Exception) -> None:
-        """Close a client at which the node failed, so that all the others are served."""
+        """Log an unexpected exception and close this connection only."""
         event_log.unexpected("a client's connection failed and is closed", error)
         self.drop()
 
     @property
     def written(self) -> int:
-        """Log index of the newest write of the client that was answered; 0 for none."""
+        """Log index of the client's latest answered write; 0 for none."""
         return self._order.written
 
     def unblock(self, refusal: ErrorReply | None = None) -> bool:
-        """End the wait of the command under way, if it is one that waits; tell whether it was."""
+        """Unblock the command in flight if it is a blocking command; return whether it was blocked."""
         if self._replies.awaited is None or not self._replies.awaited[0].waits:
             return False
         return self._registry.unblock(self._replies.awaited[0], refusal)
 
     @property
     def _waits(self) -> bool:
-        """Tell whether the command under way may wait for long."""
+        """Whether the command in flight is a blocking command."""
         return self._replies.awaited is not None and self._replies.awaited[0].waits
 
     def _end_wait(self) -> None:
-        """End the wait of the command under way, also if it has yet to begin."""
+        """Unblock the command in flight, or keep it from blocking if it has not run yet."""
         if self._replies.awaited is not None:
             self._replies.awaited[0].leaving = True
             self.unblock()
@@ -183,10 +185,11 @@ class ClientConnection(Client):
         self._todo.clear()
         self._late.clear()
         self._unread = 0
-        # The connection and its order know each other, so this object would stay until the next collection of
-        # garbage. Requests under way keep the order, and find their way here by it.
+        # Break the reference cycle between the connection and its order, so that the connection is freed
+        # without the garbage collector. Requests in flight keep the old order and reach the connection
+        # through it.
         self._order = ConnectionOrder()
-        self._parser = CommandParser()  # what it has buffered goes now
+        self._parser = CommandParser()  # frees the old parser's buffer
         self._dispatcher = Dispatcher(self.state, self._registry.view, self._registry.counts)
         self._guard = None
         if self._attempt is not None:
@@ -198,11 +201,11 @@ class ClientConnection(Client):
         self._end_wait()
         if not (self._todo or self._late.length):
             self.close_after_replies()
-        # A connection with TLS can't be half open: it closes, whatever is said here.
+        # A TLS connection can't be half-closed: it closes whatever this returns.
         return self.transport is not None and self.transport.get_extra_info("ssl_object") is None
 
     def pause_writing(self) -> None:
-        """Note that the client does not read. It may have to write more before it can."""
+        """Mark the client as write-blocked. It may need to finish writing its pipeline before it reads."""
         assert self.transport is not None
         self._behind = True
         self._taken = self._given - self.transport.get_write_buffer_size()
@@ -210,7 +213,7 @@ class ClientConnection(Client):
         self._registry.buffers.fell_behind(self)
 
     def resume_writing(self) -> None:
-        """Go on when the client has read."""
+        """Resume sending because the client has read its replies."""
         self._behind = False
         self._unread = 0
         self.stuck_since_ms = 0
@@ -223,12 +226,12 @@ class ClientConnection(Client):
         self._mark()
 
     def data_received(self, data: bytes) -> None:
-        """Parse a piece of input and pass it on, now or when its turn comes."""
+        """Parse and dispatch a chunk of input, or defer it to the client's next time slice."""
         if self._closing:
             return
         registry = self._registry
         if (
-            # What belongs to an argument under way is no more than kept, however much it is.
+            # The rest of a large argument is only buffered, which is cheap at any size.
             (len(data) > INPUT_SLICE_BYTES and len(data) > self._parser.bulk_left)
             or self._late.length
             or self._behind
@@ -242,21 +245,21 @@ class ClientConnection(Client):
             if not self._reading_paused:
                 self._take_late(all_of_it=True)
                 if self._late.length:
-                    self._mark()  # there must be a next turn
+                    self._mark()  # makes sure that another turn follows
             else:
                 self.weigh()
         else:
             self._take(data)
 
     def _take_late(self, *, all_of_it: bool) -> None:
-        """Parse what waits, slice by slice, as far as this turn and what the client may have pending allow.
+        """Parse deferred input in slices, within this turn's budget and the client's in-flight limits.
 
-        Else one client with a full pipeline, or a thousand with half of one, would keep the others waiting,
-        and above all the other servers, which hold a silent leader for dead. What costs time is commands: a
-        large value is no more than copied.
+        Otherwise one client with a full pipeline, or a thousand with half of one, would delay the other
+        clients and above all the peers, which take a silent leader for dead. The cost is per command: a large
+        value is only copied.
 
-        The commands are gathered and passed on together at the end of the turn: a request of reads alone
-        would have to wait for the writes before it, and they for that (rule P6).
+        The commands are collected and dispatched together at the end of the turn. In separate requests, reads
+        would have to wait for the writes before them, and later writes for those reads (rule P6).
         """
         registry, late = self._registry, self._late
         if not all_of_it:
@@ -275,7 +278,7 @@ class ClientConnection(Client):
             self.pass_on_gathered()
 
     def _gather(self, size: int) -> None:
-        """Parse a slice of what waits."""
+        """Parse one slice of deferred input into the backlog."""
         data = self._late.cut(max(size, self._parser.bulk_left))
         commands = self._parser.feed(data)
         self._registry.scheduler.commands_processed += len(commands)
@@ -283,10 +286,10 @@ class ClientConnection(Client):
         self._gathered += len(data)
 
     def pass_on_gathered(self) -> None:
-        """Pass on what was parsed of the input that had to wait."""
+        """Dispatch the commands that were parsed from deferred input."""
         gathered, self._gathered = self._gathered, 0
         if not gathered:
-            pass  # what is in `_todo` has its turn when the commands before it are answered
+            pass  # the backlog is dispatched once the commands before it are answered
         elif self._todo:
             if not self._behind:
                 self.stuck_since_ms = 0
@@ -296,10 +299,10 @@ class ClientConnection(Client):
         elif not self.stuck_since_ms and self._parser.buffered_bytes:
             self._begin_stuck()
         if self._closing:
-            self._late.clear()  # of no interest any more
+            self._late.clear()
         if self._late.length:
             self._throttle()
-            if not self._occupied:  # else what it waits for brings us here again
+            if not self._occupied:  # otherwise the event that it waits for schedules it
                 self._registry.scheduler.go_on_later(self)
         elif self._eof and not self._todo:
             self._end_of_input()
@@ -307,7 +310,7 @@ class ClientConnection(Client):
 
     @property
     def _occupied(self) -> bool:
-        """Tell whether what came before must be done first."""
+        """Whether earlier commands must finish before more input is parsed."""
         pending = self._replies.unanswered + len(self._todo)
         return (
             self._closing
@@ -321,7 +324,7 @@ class ClientConnection(Client):
 
     @property
     def _full(self) -> bool:
-        """Tell whether a client that is behind has enough replies, so that no more are encoded for it."""
+        """Whether a write-blocked client has so many unsent replies that no more are encoded."""
         if self.transport is None:
             return False
         ahead = self._late.length > INPUT_AHEAD_BYTES
@@ -342,7 +345,7 @@ class ClientConnection(Client):
             self._advance()
         elif parser.error is not None:
             self._end_of_input()
-        # The second question takes time when an unfinished command has many arguments.
+        # `buffered_bytes` is checked last: it is slow for an unfinished command with many arguments.
         elif not self.stuck_since_ms and parser.buffered_bytes:
             self._begin_stuck()
         if (
@@ -355,19 +358,19 @@ class ClientConnection(Client):
 
     @property
     def awaits_answers(self) -> bool:
-        """Tell whether the node owes this client something."""
+        """Whether the client has commands in flight."""
         return self._replies.unanswered > 0
 
     def why_stuck(self, now_ms: int) -> str | None:
         """Return why a stuck client must be closed, or None."""
         if self._behind and self.transport is not None:
             taken = self._given - self.transport.get_write_buffer_size()
-            if taken != self._taken:  # it reads, however slowly
+            if taken != self._taken:  # the client is reading, however slowly
                 self._taken, self.stuck_since_ms = taken, now_ms
         halted_ms = now_ms - self.stuck_since_ms if self.stuck_since_ms else 0
         writes_on = self._behind and self._late.length > INPUT_AHEAD_BYTES
         if writes_on and self.buffered_bytes > PIPELINE_BYTES_MAX and halted_ms > FULL_MS_MAX:
-            # It waits until that is read, and the node until it reads: nothing else can end this.
+            # Deadlock: the client waits for the node to read, and the node for the client to read.
             return f"it wrote commands and read no replies until both took {self.buffered_bytes} bytes"
         if halted_ms <= STUCK_MS_MAX:
             return None
@@ -380,7 +383,7 @@ class ClientConnection(Client):
         self._registry.sweeper.lively.add(self)
 
     def weigh(self) -> None:
-        """Tell the registry how much memory this client takes, when that has changed."""
+        """Report this client's memory use to the registry if it has changed."""
         size = self._parser.arrived_bytes + self._dispatcher.transactions.queued_bytes + self._late.length
         if self.transport is not None:
             size += self.transport.get_write_buffer_size()
@@ -389,7 +392,7 @@ class ClientConnection(Client):
             self._registry.buffers.weigh(self, size)
 
     def _advance(self) -> None:
-        """Pass on a group of what was read."""
+        """Dispatch the next group of commands from the backlog."""
         if self._replies.awaited is not None:
             self._throttle()
             return
@@ -407,7 +410,7 @@ class ClientConnection(Client):
             del self._todo[: group.taken]
         self._pass_on(group)
         if self._todo:
-            self._throttle()  # the rest has its turn when this group is answered
+            self._throttle()  # the rest is dispatched when this group is answered
         if group.closing:
             self.close_after_replies()
         elif not self._todo and ((self._eof and not self._late.length) or not self._parser.at_boundary):
@@ -416,12 +419,12 @@ class ClientConnection(Client):
                 self._begin_stuck()
 
     def _end_of_input(self) -> None:
-        """Close after everything before is answered, if there is a reason to."""
+        """After a protocol error or EOF, close once the earlier commands are answered."""
         parser = self._parser
         if self._closing:
             return
         if parser.error is not None:
-            # A client that speaks HTTP gets no word, nor one that wants none.
+            # No error reply for a client that speaks HTTP or has turned replies off.
             hushed = parser.hostile or self.state.replies is not Replies.ALL
             self._replies.items.append(b"" if hushed else b"-ERR %b\r\n" % parser.error)
         if parser.error is not None or (self._eof and not self._late.length):
@@ -456,12 +459,12 @@ class ClientConnection(Client):
         elif group.users is not None:
             self._change_users(group, group.users)
         else:
-            self._mark()  # no reply is written, and there may be more to do
+            self._mark()  # there is no reply, but more input may be waiting
 
     # ------------------------------------------------------------------- users
 
     def user_changed(self) -> None:
-        """Have the commands that follow taken as the connection's user may give them."""
+        """Apply the permissions of the connection's current user to the commands that follow."""
         registry = self._registry
         if registry.logins is not None:
             registry.user_changed(self)
@@ -469,7 +472,7 @@ class ClientConnection(Client):
             self._guard = None if self.state.user == DEFAULT else guard
 
     def _log_in(self, login: Login, silent: bool) -> None:
-        """Have a password checked. What follows waits; that which was not read waits in the kernel."""
+        """Start a password check. Later commands wait, and unread input stays in the kernel."""
         logins = self._registry.logins
         assert logins is not None
         request = Request(self._order, RequestKind.READ, [login.argv], [], 1, 0)
@@ -482,13 +485,14 @@ class ClientConnection(Client):
         assert logins is not None
         request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
         request.context = None if group.silent else group.resp3
-        # Named even if it is `default`, so that nodes that know no users stop here (`kv.protocol.batch`).
+        # Name the user even if it is `default`, so that nodes of a version without users stop at this entry
+        # (`kv.protocol.batch`).
         request.asker = group.asker or (DEFAULT, 0, 0)
         self._wait_for(request)
         change_users(self, self._registry, logins, request)
 
     def _wait_for(self, request: Request) -> None:
-        """Look at nothing that follows until a request has its answer."""
+        """Dispatch no further command until `request` is answered."""
         self._throttle()
         replies = self._replies
         replies.awaited = request, None
@@ -496,21 +500,21 @@ class ClientConnection(Client):
         replies.unanswered += 1
 
     def _log_out(self) -> None:
-        """Be what a new connection is. Called by the dispatcher at a RESET."""
+        """Return to the user of a new connection. The dispatcher calls this for RESET."""
         logins = self._registry.logins
         assert logins is not None
         self.state.user = DEFAULT if logins.accounts.open else NO_USER
         self.user_changed()
         if self._logged_out:
-            self._throttle()  # until `go_on` finds that everything before is answered
+            self._throttle()  # until all earlier commands are answered
 
     @property
     def _logged_out(self) -> bool:
-        """Tell whether this has to become a stranger's connection, which has other limits."""
+        """Whether RESET has logged the client out, so that the pre-authentication limits apply again."""
         return self.state.user == NO_USER and self._parser.error is None
 
     def _become_stranger(self) -> None:
-        """Hand the connection over, with all input that is left."""
+        """Hand the transport and the remaining input to a new, unauthenticated protocol object."""
         transport, eof = self.transport, self._eof
         assert transport is not None
         data = b"".join(map(encode_command, self._todo)) + self._parser.unfinished() + self._late.joined()
@@ -520,7 +524,7 @@ class ClientConnection(Client):
     # ------------------------------------------------------------------ output
 
     def push(self, data: bytes) -> None:
-        """Send the client something that it has subscribed to, behind what it was sent before."""
+        """Queue a push message after the client's earlier replies."""
         self._replies.push(data)
         if self._behind:
             self._unread += len(data)
@@ -528,15 +532,15 @@ class ClientConnection(Client):
                 self.drop()  # it reads more slowly than others publish
             else:
                 self.weigh()
-        else:  # or it is written when the client has read: each try would look at all that waits
+        else:  # not for a write-blocked client: each flush would scan its whole queue
             self._mark()
 
     def answered(self) -> None:
-        """Note that a request of this connection has its replies."""
+        """Schedule a flush because a request of this connection has its replies."""
         self._mark()
 
     def flush(self) -> None:
-        """Write what is ready, in order, with one write. Called by the registry at the end of a turn."""
+        """Send the replies that are ready, in order and in one write. Called at the end of a turn."""
         self.marked = False
         transport = self.transport
         if transport is None:
@@ -547,29 +551,30 @@ class ClientConnection(Client):
         if out and not (self._behind and self._full):
             size = self._replies.take(parts)
             if size > OUTPUT_BYTES_HIGH:
-                self._registry.scheduler.write_later(self)  # others have their turn now
+                self._registry.scheduler.write_later(self)  # lets other clients write first
         self._given += size
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
         if self._behind:
-            # Only here: there may be thousands of them, and only an answer changes what they come to.
+            # Recount only here: thousands of replies may be queued, and only an answer changes their size.
             self._unread = unread_bytes(out)
             self.weigh()
         if self._closing:
             if not (out or self._behind):
                 transport.close()
-                # With TLS under asyncio this does nothing when the other end has left while it was not read.
+                # With TLS, asyncio's `close` never completes if the peer left while reading was paused, so
+                # let the sweeper time it out.
                 self._begin_stuck()
         elif self._todo or self._late.length or self._reading_paused:
             self._registry.scheduler.go_on_later(self)
 
     def go_on(self) -> None:
-        """Take more of what has come, or read again. Called by the scheduler in this client's turn."""
+        """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
         if self.transport is None or self._closing:
             return
         if self._logged_out:
             if not (self._replies.items or self._behind):
-                self._become_stranger()  # the connection belongs to the next user from now on
+                self._become_stranger()
                 return
         elif self._todo and not self._gathered:
             if not (self._replies.items or (self._behind and self._full)):
@@ -587,7 +592,7 @@ class ClientConnection(Client):
     # ----------------------------------------------------------- back-pressure
 
     def _throttle(self) -> None:
-        """Read no more for now, unless the client is behind and has to end what it writes."""
+        """Pause reading, unless the client is write-blocked and must be allowed to finish its pipeline."""
         if self._reading_paused or self.transport is None:
             return
         if self._waits and self._late.length <= WAITING_INPUT_BYTES and not self._closing:
@@ -597,7 +602,7 @@ class ClientConnection(Client):
             self.transport.pause_reading()
 
     def _maybe_resume_reading(self) -> None:
-        """Read again when half of what was too much is answered (rule B1: this acts on clients only)."""
+        """Resume reading once the commands in flight are down to half the limits (rule B1: clients only)."""
         transport, registry = self.transport, self._registry
         if transport is None or self._closing:
             return
@@ -612,24 +617,24 @@ class ClientConnection(Client):
         if not ready:
             return
         if registry.scheduler.overloaded or not registry.scheduler.may_resume():
-            # Nothing of this client may be left that would bring us here again.
+            # Reschedule, since the client may have no request in flight whose reply would wake it.
             registry.scheduler.go_on_later(self)
         else:
             self._reading_paused = False
             transport.resume_reading()
 
     def throttle(self) -> None:
-        """Stop reading from this client, because the node as a whole holds too much."""
+        """Stop reading from this client because the node is overloaded."""
         self._throttle()
         self._mark()
 
     def close_after_replies(self) -> None:
-        """Take no more commands, and close when those before have their replies."""
+        """Accept no more commands, and close once the earlier ones are answered."""
         self._closing = True
         self._throttle()
         self._mark()
 
     def take_no_more(self) -> None:
-        """Forget what was read and has not begun, and close."""
+        """Discard the commands that were parsed but not dispatched, and close after the pending replies."""
         self._todo.clear()
         self.close_after_replies()

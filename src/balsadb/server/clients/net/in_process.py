@@ -1,7 +1,7 @@
-"""Clients that are no connection of the client port: the dashboard's commands, which come by HTTP.
+"""In-process clients: the dashboard's commands, which arrive over HTTP instead of the client port.
 
-What they send goes through a `ClientConnection` of its own as if it had come over a socket. So the users'
-rights, all limits, CLIENT LIST, MONITOR and the metrics hold for them as for any client.
+They go through a `ClientConnection` of their own as if they had come over a socket. So permissions, all
+limits, CLIENT LIST, MONITOR and the metrics apply to them as to any client.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.registry import ClientRegistry
 
 REPLIES_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Of all replies to one request. A client that wants more has to ask for parts."""
+"""Limit on all replies to one HTTP request. A client that needs more has to paginate."""
 PIECE_BYTES: Final = 64 * 1024
-"""Input that a connection is given at a time."""
+"""Bytes of input that are fed to the connection at a time."""
 SECONDS_MAX: Final = 30.0
-"""For all commands of a request. The node answers each of them sooner, but for very long ones."""
+"""Timeout for all commands of one HTTP request. Only very long commands take this long."""
 
 Endpoint: TypeAlias = tuple[str, int]
 
@@ -32,10 +32,10 @@ class TooLong(Exception):
 
 
 class InProcessTransport(asyncio.Transport):
-    """Stands for a socket whose other end has sent its commands, closed that direction, and reads."""
+    """A fake socket whose peer has sent its commands, half-closed the connection, and reads the replies."""
 
     def __init__(self, remote: Endpoint, local: Endpoint, data: bytes, listen_seconds: float = 0) -> None:
-        """With `listen_seconds` it stays open for so long, or until there is as much as it takes."""
+        """With `listen_seconds` the transport stays open that long, or until the reply limit is reached."""
         super().__init__({"peername": remote, "sockname": local})
         self._loop = asyncio.get_running_loop()
         self._input = data
@@ -48,7 +48,7 @@ class InProcessTransport(asyncio.Transport):
         self._ended: asyncio.Future[None] = self._loop.create_future()
 
     async def replies(self, protocol: ClientConnection) -> bytes:
-        """Let a connection read; return all that it has written when it closes. Raises TooLong."""
+        """Feed the input to a connection; return all that it wrote once it closes. Raises TooLong."""
         self._protocol = protocol
         self._loop.call_soon(self._feed)
         await self._ended
@@ -57,7 +57,7 @@ class InProcessTransport(asyncio.Transport):
         return b"".join(self._output)
 
     def _feed(self) -> None:
-        # The end is told even to one that does not read: a command that waits must not wait for more.
+        # EOF is delivered even while reading is paused, so that a blocking command returns.
         if self._eof or self._closing or self._protocol is None:
             return
         if self._paused and self._at < len(self._input):
@@ -82,15 +82,15 @@ class InProcessTransport(asyncio.Transport):
     # ------------------------------------------------------- for the connection
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Go on with another protocol object, as after a RESET."""
+        """Switch to another protocol object, as after a RESET."""
         self._protocol = cast(ClientConnection, protocol)
 
     def pause_reading(self) -> None:
-        """Give no more input."""
+        """Stop feeding input."""
         self._paused = True
 
     def resume_reading(self) -> None:
-        """Go on with it."""
+        """Resume feeding input."""
         self._paused = False
         self._loop.call_soon(self._feed)
 
@@ -98,11 +98,11 @@ class InProcessTransport(asyncio.Transport):
         """Do nothing: all output is taken at once."""
 
     def get_write_buffer_size(self) -> int:
-        """Return 0, for the same reason."""
+        """Return 0: output is never buffered."""
         return 0
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Take output."""
+        """Collect output."""
         if self._closing:
             return
         self._size += len(data)
@@ -113,17 +113,17 @@ class InProcessTransport(asyncio.Transport):
             self._output.append(bytes(data))
 
     def is_closing(self) -> bool:
-        """Tell whether it is closed."""
+        """Return whether the transport is closed."""
         return self._closing
 
     def close(self) -> None:
-        """End it. The protocol object hears of it later, as with a socket."""
+        """Close the transport. As with a socket, `connection_lost` is called later."""
         if not self._closing:
             self._closing = True
             self._loop.call_soon(self._lose)
 
     def abort(self) -> None:
-        """Do the same: nothing waits to be sent."""
+        """Close the transport; there is no unsent output to discard."""
         self.close()
 
     def _lose(self) -> None:
@@ -145,8 +145,8 @@ async def run(
 
     `ends` are the addresses of the client and of this node, as CLIENT LIST shows them.
 
-    Commands that wait for something answer at once. With `listen_seconds` they don't, and what they tell in
-    that time is returned, as for MONITOR. Raises TooLong, and TimeoutError when the outcome is open.
+    Blocking commands return immediately. With `listen_seconds` they do block, and the output of that period
+    is returned, as for MONITOR. Raises TooLong, and TimeoutError if the outcome is unknown.
     """
     if not registry.admits(who[0]):
         return encode_reply(TOO_MANY_CLIENTS, False)
@@ -162,4 +162,4 @@ async def run(
         async with asyncio.timeout(SECONDS_MAX):
             return await transport.replies(connection)
     finally:
-        transport.close()  # what has its protocol by now hears of it, and gives up what waits
+        transport.close()  # makes the current protocol object abandon any blocked command

@@ -1,4 +1,4 @@
-"""Input that was read from a client and waits for its turn."""
+"""Input that was read from a client but not parsed yet."""
 
 from __future__ import annotations
 
@@ -6,23 +6,23 @@ from collections import deque
 from typing import Final
 
 PIECE_BYTES: Final = 16 * 1024
-"""Short pieces are put together up to this length: bytes that come one by one take no more memory so."""
+"""Short chunks are joined up to this length, so that input arriving byte by byte takes no extra memory."""
 
 
 class InputBuffer:
-    """A run of bytes that grows at its end and is taken from its front. No byte is moved more than twice."""
+    """A FIFO queue of bytes. No byte is copied more than twice."""
 
     __slots__ = ("_at", "_pieces", "length")
 
     def __init__(self) -> None:
         self.length = 0
-        """Bytes that wait."""
+        """Bytes in the buffer."""
         self._pieces: deque[bytes] = deque()
         self._at = 0
-        """Where in the first piece to go on."""
+        """Read offset in the first chunk."""
 
     def add(self, data: bytes) -> None:
-        """Take what comes next."""
+        """Append a chunk."""
         if not data:
             return
         self.length += len(data)
@@ -33,7 +33,7 @@ class InputBuffer:
             pieces.append(data)
 
     def cut(self, size: int) -> bytes:
-        """Return up to `size` bytes from the front, at least one if there is any, and forget them."""
+        """Remove and return up to `size` bytes from the front: at least one, unless the buffer is empty."""
         if not self._pieces:
             return b""
         first, at = self._pieces[0], self._at
@@ -46,10 +46,10 @@ class InputBuffer:
         return data
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Empty the buffer."""
         self._pieces.clear()
         self.length = self._at = 0
 
     def joined(self) -> bytes:
-        """Return everything that waits."""
+        """Return the whole content without removing it."""
         return b"".join(self._pieces)[self._at :]

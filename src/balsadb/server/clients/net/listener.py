@@ -1,4 +1,4 @@
-"""The client port: accepts connections, with TLS or without, and says what each begins as."""
+"""The client port: accepts connections, with or without TLS, and chooses their protocol object."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from balsadb.server.tls.listener import TlsListener
 BACKLOG: Final = 1024
 """Connections waiting to be accepted. asyncio's default costs a second in a connection storm."""
 HANDSHAKES_MAX: Final = 128
-"""Clients at once in a TLS handshake, which takes the node up to 300 microseconds each."""
+"""Concurrent TLS handshakes; each takes up to 300 microseconds of the node's CPU time."""
 KERNEL_UNSENT_BYTES: Final = 128 * 1024
-"""Bytes that the kernel takes for a client and can't send yet, beside what is on its way."""
+"""Limit on a client's unsent bytes in the kernel, not counting those in flight."""
 
 
 class Listener:
@@ -32,10 +32,10 @@ class Listener:
         registry.begin_again = self._begin_again
         self.certificates = certificates
         self.tls_failures = 0
-        """Connections that did not get through a TLS handshake."""
+        """Connections whose TLS handshake failed."""
         self._server: asyncio.Server | TlsListener | None = None
         self._held: list[int] = []
-        """Second descriptors of its sockets (`sockets.hold_high`)."""
+        """Duplicated descriptors of the listening sockets (`sockets.hold_high`)."""
 
     async def start(self, host: str, port: int) -> None:
         """Listen. Raises OSError when the address is taken."""
@@ -47,8 +47,8 @@ class Listener:
             self._server = TlsListener(
                 self.certificates,
                 protocol,
-                # On their way in they take up open files as clients do, so they count as such. And few at a
-                # time: all may make the node do its part of the handshake in the same moment.
+                # Connections in a handshake use file descriptors, so they count against `maxclients`. Their
+                # number is small because all of them may need the node's CPU at the same moment.
                 lambda: min(HANDSHAKES_MAX, self._registry.room),
                 self._kept_out,
             )
@@ -78,7 +78,7 @@ class Listener:
         self._registry.close()
 
     def protocol(self) -> ClientConnection | LoginConnection:
-        """Return what a new connection begins as."""
+        """Return the protocol object for a new connection."""
         logins = self._registry.logins
         if logins is None or logins.accounts.open:
             return ClientConnection(self._registry)

@@ -1,4 +1,4 @@
-"""How much memory the clients take together, and which of them has to give way when that is too much."""
+"""Limits the memory of all client buffers together, and chooses which client to close beyond the limit."""
 
 from __future__ import annotations
 
@@ -11,37 +11,37 @@ from balsadb.server.clients.net.scheduler import Scheduler
 from balsadb.server.telemetry.event_log import event_log
 
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
-"""Memory for the unfinished commands, open MULTIs and unread replies of all clients. Past it the greatest of
-these clients is closed: each is within its own bounds, but there may be thousands of them. Two of the longest
-replies, or eight of the largest commands or transactions, fit in at a time."""
+"""Memory for the unfinished commands, open MULTIs and unread replies of all clients. Beyond it the largest
+client is closed: each is within its own limits, but there may be thousands. Two of the longest replies, or
+eight of the largest commands or transactions, fit at a time."""
 PIPELINE_BYTES_MAX: Final = 24 * 1024 * 1024
-"""Bytes that may be held of a client that is behind, commands and replies together. Past it the client is not
-read, and if it does not begin to read either, it never will."""
+"""Memory for the commands and replies of one write-blocked client. Beyond it the client is no longer read, so
+one that reads only after writing its whole pipeline is deadlocked."""
 PIPELINES_BYTES_HIGH: Final = 32 * 1024 * 1024
-"""With more than this only the client that is behind for longest may write on before it reads. It comes to an
-end of it within its own bound, and then the next one does."""
+"""When all clients hold more than this, only the one that has been write-blocked longest is still read. It
+finishes its pipeline within its own limit, and then the next one does."""
 HANDED_ON_MAX: Final = 16
-"""Other clients that are looked at when one has caught up; the sweep looks at all."""
+"""Write-blocked clients that are rescheduled when one of them catches up; the sweeper reschedules all."""
 GREAT_BYTES: Final = 64 * 1024
-"""The greatest client is sought among those that hold as much, so that seeking it takes no time when there
-are thousands of others."""
+"""The largest client is searched among those that hold at least this much, so that the search stays fast with
+thousands of small ones."""
 
 
 class ClientMemoryLimit:
-    """Unfinished commands, input that waits, open MULTIs and unread replies of all clients."""
+    """Accounts for the unfinished commands, deferred input, open MULTIs and unread replies of all clients."""
 
     def __init__(self, connections: Mapping[int, Client], scheduler: Scheduler) -> None:
         self._connections = connections
         self._scheduler = scheduler
         self.total_bytes = 0
-        """As `BUFFERED_BYTES_MAX` bounds it."""
+        """Memory of all clients, limited by `BUFFERED_BYTES_MAX`."""
         self._great: dict[Client, None] = {}
-        """Clients that hold `GREAT_BYTES` or more: the greatest is one of them, if there are any."""
+        """Clients that hold at least `LARGE_CLIENT_BYTES`."""
         self.behind: dict[Client, None] = {}
         """Clients that do not read their replies, in the order in which they stopped."""
 
     def weigh(self, connection: Client, size: int) -> None:
-        """Note how much memory a client takes, and close the greatest when all take too much."""
+        """Record a client's memory use, and close the largest clients while the total is over the limit."""
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size
         if size >= GREAT_BYTES:
@@ -61,25 +61,25 @@ class ClientMemoryLimit:
             greatest.drop()
 
     def fell_behind(self, connection: Client) -> None:
-        """Note that a client does not read its replies; it may have to be read for that."""
+        """Record that a client has stopped reading, and schedule it: its input may have to be read first."""
         self.behind[connection] = None
         self._scheduler.go_on_later(connection)
 
     def caught_up(self, connection: Client) -> None:
-        """Note that it does, or that it has gone; so there may be room for what others write."""
+        """Record that a client reads again or has gone, and reschedule other write-blocked clients."""
         if connection in self.behind:
             del self.behind[connection]
             for other in islice(self.behind, HANDED_ON_MAX):
                 self._scheduler.go_on_later(other)
 
     def may_hold(self, connection: Client) -> bool:
-        """Tell whether more may be read from a client that is behind."""
+        """Return whether more input may be read from a write-blocked client."""
         if connection.buffered_bytes > PIPELINE_BYTES_MAX:
             return False
         return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.behind), None) is connection
 
     def forget(self, connection: Client) -> None:
-        """Note that a client has gone."""
+        """Remove a closed client from the accounts."""
         self.total_bytes -= connection.buffered_bytes
         connection.buffered_bytes = 0
         self._great.pop(connection, None)

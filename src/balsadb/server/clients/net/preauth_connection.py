@@ -1,9 +1,8 @@
 """A connection that has to log in first, on a node whose clients need a password.
 
-It is a protocol object of its own, with small limits. After the log-in it makes room for a
-`ClientConnection`, which does not know of it; so a password costs the commands that follow nothing. Commands
-are taken one by one: those behind an AUTH, even in the same segment, may be anything once its password was
-right.
+It is a separate protocol object with small limits. After the login it is replaced by a `ClientConnection`, so
+authentication adds no cost to later commands. Commands are parsed one at a time, because those after a
+successful AUTH, even in the same segment, are no longer subject to these limits.
 """
 
 from __future__ import annotations
@@ -27,22 +26,22 @@ from balsadb.server.clients.net.registry import ClientRegistry
 LOGIN_SECONDS_MAX: Final = 10.0
 """A client that has not logged in by then is closed."""
 REFUSED_SECONDS_MAX: Final = 0.5
-"""How long one that gets no place may take to go: it has none meanwhile."""
+"""Time that a rejected connection gets to close; it does not count against the limit meanwhile."""
 ARGUMENTS_MAX: Final = 10
 COMMAND_BYTES_MAX: Final = 16 * 1024
-"""Of one command; as in Redis, whose limit is for each argument. Past it the connection is closed."""
+"""Size limit of one command, beyond which the connection is closed. Redis has this limit per argument."""
 INPUT_BYTES_MAX: Final = 1024 * 1024
-"""Of everything before a log-in."""
+"""Limit on all input before the login."""
 PIECE_BYTES_MAX: Final = 16 * 1024
-"""Bytes that are taken from the kernel at a time. What comes behind a password stays there while that is
-checked, but for the rest of one group: thousands may wait for the same answer."""
+"""Bytes read from the kernel at a time. Input after a password stays in the kernel during the check, except
+for the rest of one read: thousands of clients may be waiting for the same check."""
 OUTPUT_BYTES_MAX: Final = 64 * 1024
-"""Of all replies before a log-in."""
+"""Limit on all replies before the login."""
 
 _PIECE: Final = bytearray(PIECE_BYTES_MAX)
-"""Where the event loop puts a piece of input. One for all: it is emptied before the next connection reads."""
+"""The event loop's read buffer. All connections share it: it is copied out before the next one reads."""
 _TOO_LONG: Final = {
-    # In Redis' words, which say that this is about the missing password.
+    # Redis' wording, which says that the limit is due to the missing login.
     b"Protocol error: invalid multibulk length": b"unauthenticated multibulk length",
     b"Protocol error: invalid bulk length": b"unauthenticated bulk length",
 }
@@ -77,28 +76,28 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._lock = AuthGate(self._state, registry.counts)
         self._parser = CommandParser(ARGUMENTS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX)
         self._data = b""
-        """Input of which commands are left; the next one begins at `_at`."""
+        """Input not fully parsed yet; the next command starts at `_at`."""
         self._at = 0
         self._received = self._sent = 0
         """Bytes of all input and of all replies."""
         self._eof = False
         """True when the client has closed its sending side."""
         self._looping = False
-        """True while commands are taken: an answer that is there at once must not begin a second loop."""
+        """True inside the command loop: a check that completes synchronously must not start a second loop."""
         self.checking = False
-        """True while a password is being checked; nothing is taken from the input meanwhile."""
+        """True while a password is being checked; no input is parsed meanwhile."""
         self._attempt: Attempt | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._transport: asyncio.Transport | None = None
         """None when the connection has ended, or was handed over."""
         self._closing: asyncio.Transport | None = None
-        """What is closed and not gone yet. It keeps its place and its deadline: with TLS the other end is
-        waited for."""
+        """The transport while it is closing. It still counts against the limit and keeps its timeout, because
+        a TLS shutdown waits for the peer."""
 
     # ------------------------------------------------------- asyncio callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin to wait for a log-in, if there is a place."""
+        """Start waiting for a login, or reject the connection if there is no slot."""
         self._transport = cast(asyncio.Transport, transport)
         self._state.user = NO_USER
         if not self._registry.strangers.add(self, self._registry.room > 0):
@@ -130,22 +129,22 @@ class LoginConnection(asyncio.BufferedProtocol):
             self._timer.cancel()
 
     def eof_received(self) -> bool:
-        """Answer what has come before closing."""
+        """Answer the commands already received before closing."""
         self._eof = True
-        # With TLS nothing can be half open, and uvloop logs an error for every attempt.
+        # A TLS connection can't be half-closed, and uvloop logs an error for every attempt.
         transport = self._transport
         return self.checking and transport is not None and transport.get_extra_info("ssl_object") is None
 
     def get_buffer(self, sizehint: int) -> bytearray:
-        """Return where the next piece of input goes."""
+        """Return the buffer for the next read."""
         return _PIECE
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Take a piece of input from there."""
+        """Process the bytes that were read into the shared buffer."""
         self.data_received(bytes(memoryview(_PIECE)[:nbytes]))
 
     def data_received(self, data: bytes) -> None:
-        """Take a piece of input."""
+        """Process a chunk of input."""
         self._received += len(data)
         if self._transport is None:
             return
@@ -158,7 +157,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     # ----------------------------------------------------------------- commands
 
     def _go_on(self) -> None:
-        """Take commands until a password has to be checked, or there is none left."""
+        """Process commands until a password has to be checked or the input is used up."""
         if not self._looping:
             self._looping = True
             self._take_commands()
@@ -193,7 +192,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     def _refuse_input(self) -> None:
         error = self._parser.error
         assert error is not None
-        # A client that speaks HTTP gets no word.
+        # A client that speaks HTTP gets no error reply.
         self._end(b"" if self._parser.hostile else b"-ERR %b\r\n" % _in_redis_words(error))
 
     def _write(self, reply: bytes) -> None:
@@ -206,7 +205,7 @@ class LoginConnection(asyncio.BufferedProtocol):
             self._transport.write(reply)
 
     def _end(self, last_word: bytes = b"") -> None:
-        """Close after what was written. The other end has a moment to take it."""
+        """Close after the written replies are sent. The login timeout bounds how long that may take."""
         if last_word:
             self._write(last_word)
         if self._transport is not None:
@@ -217,7 +216,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     # ------------------------------------------------------------------- log-in
 
     def _check(self, login: Login) -> None:
-        """Have a password checked. What follows waits, most of it in the kernel."""
+        """Start a password check. Later input waits, most of it in the kernel."""
         transport = self._transport
         if transport is None:
             return
@@ -229,7 +228,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         )
 
     def _checked(self, login: Login, refusal: ErrorReply | None) -> None:
-        """Take what came of a check, which may have been very quick."""
+        """Handle the result of a password check. May be called before `_check` returns."""
         transport = self._transport
         if transport is None:
             return
@@ -249,9 +248,9 @@ class LoginConnection(asyncio.BufferedProtocol):
             self._go_on()
 
     def _make_room(self, transport: asyncio.Transport, login: Login) -> None:
-        """Hand the connection over, with all input that is left."""
+        """Hand the transport and the remaining input to a new `ClientConnection`."""
         if transport.is_closing():
-            self._let_go()  # a client registered now would never hear that it is gone
+            self._let_go()  # a client registered now would never get `connection_lost`
             return
         data = self._data[self._at :]
         self._let_go()
@@ -272,6 +271,6 @@ class LoginConnection(asyncio.BufferedProtocol):
 
 
 def _in_redis_words(error: bytes) -> bytes:
-    """Return a parser's complaint; where only a missing log-in makes it one, so that it says so."""
+    """Return a parser error, reworded as in Redis if only the pre-authentication limits cause it."""
     words = _TOO_LONG.get(error)
     return error if words is None else b"Protocol error: " + words

@@ -1,17 +1,17 @@
-"""The places of connections that have not logged in."""
+"""Limits the number of unauthenticated connections."""
 
 from __future__ import annotations
 
 from typing import Final, Protocol
 
 SHARE: Final = 4
-"""A quarter of the places is for connections that have not logged in."""
+"""Unauthenticated connections may use a quarter of `maxclients`."""
 STRANGERS_MIN: Final = 8
-"""At least this many may be there at once, on a node with few places."""
+"""Unauthenticated connections that are allowed however low `maxclients` is."""
 
 
 class PreAuthConnection(Protocol):
-    """A `login_connection.LoginConnection`."""
+    """What the limit needs of a `preauth_connection.LoginConnection`."""
 
     checking: bool
 
@@ -19,21 +19,21 @@ class PreAuthConnection(Protocol):
 
 
 class PreAuthConnections:
-    """The connections that have not logged in, the oldest first, within their share of the places."""
+    """The unauthenticated connections, oldest first, within their share of `maxclients`."""
 
     def __init__(self, clients_max: int) -> None:
         self._max = max(STRANGERS_MIN, clients_max // SHARE)
         self._connections: dict[PreAuthConnection, None] = {}
 
     def __len__(self) -> int:
-        """Return how many there are."""
+        """Return the number of unauthenticated connections."""
         return len(self._connections)
 
     def add(self, connection: PreAuthConnection, has_room: bool) -> bool:
-        """Take one more, in place of the oldest one that says nothing if need be; False: there is no place.
+        """Add a connection, evicting the oldest idle one if necessary; return False if there is no slot.
 
-        `has_room` tells whether all connections together, of clients as well, may be one more. Were the
-        oldest one kept, a client that opens connections and leaves them would shut all others out.
+        `has_room` says whether `maxclients` allows one more connection of any kind. Without eviction, a
+        client that opens connections and abandons them would lock all others out.
         """
         if len(self._connections) >= self._max or not has_room:
             idle = next((other for other in self._connections if not other.checking), None)
@@ -44,10 +44,10 @@ class PreAuthConnections:
         return True
 
     def discard(self, connection: PreAuthConnection) -> None:
-        """Forget one that has logged in or gone."""
+        """Forget a connection that has logged in or closed."""
         self._connections.pop(connection, None)
 
     def close(self) -> None:
-        """Close them all."""
+        """Close all unauthenticated connections."""
         for connection in list(self._connections):
             connection.drop()

@@ -36,15 +36,15 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.server.telemetry.counters import CommandCounts
 
 DEFAULT_SHARE: Final = 16
-"""A sixteenth of the places, and one more, are for `default` alone: the operator gets in however many
-connections the users hold."""
+"""A sixteenth of `maxclients`, plus one, is reserved for `default`, so that the operator can connect however
+many connections the other users hold."""
 
 
 class ClientRegistry:
-    """Knows the connected clients, brings their requests to the driver, and the answers back."""
+    """Tracks the connected clients, submits their requests to the replica, and flushes the replies."""
 
     begin_again: Callable[[asyncio.Transport, bytes, bool], None]
-    """Takes over a client that has logged out. Given by the `Listener`."""
+    """Takes over the transport of a client that has logged out. Set by the `Listener`."""
 
     def __init__(
         self,
@@ -56,10 +56,10 @@ class ClientRegistry:
         idle_ms_max: int = 0,
         logins: Logins | None = None,
     ) -> None:
-        """`clients_max` clients at once; one more is told so and closed, as Redis does.
+        """Accept up to `clients_max` clients; further ones get an error and are closed, as in Redis.
 
-        The same for those of one address, unless that bound is 0. A client that is silent for `idle_ms_max`
-        is closed; 0: none is. Without `logins` every client may do everything.
+        `clients_per_address_max` limits the clients of one address, and a client that is idle for
+        `idle_ms_max` is closed; 0 turns either off. Without `logins` every client may do everything.
         """
         self.view = view
         self.logins = logins
@@ -72,7 +72,7 @@ class ClientRegistry:
         self._of_users: set[Client] = set()
         """Connections of users other than `default`."""
         self._by_address: Counter[str] = Counter()
-        """Clients of each address; only kept where it matters."""
+        """Number of clients per address; kept only if that number is limited."""
         self.connections_received = self.connections_refused = 0
         self.counts = CommandCounts()
         self._driver = driver
@@ -85,10 +85,10 @@ class ClientRegistry:
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
         self._inquiries: list[ReadBarrier] = []
-        """Questions of the node itself that this turn has answered."""
+        """The node's own read barriers that completed in this turn."""
         self._marked: list[Client] = []
         self._time_due = True
-        """Whether the next request has to tell the replica the time."""
+        """True until the first request of a turn has passed the current time to the replica."""
         driver.on_finished = self.finished
         self.subscriptions = Subscriptions(self._push, self._may_hear, self._replica.listen)
         driver.on_published = self.subscriptions.publish
@@ -123,22 +123,22 @@ class ClientRegistry:
 
     @property
     def room(self) -> int:
-        """How many more connections there may be."""
+        """How many more connections `maxclients` allows."""
         return self.clients_max - len(self._connections) - len(self.strangers)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
-        """Tell whether there is a place for a user; `connection` may have one already."""
+        """Return whether a user may have a connection slot; `connection` may already hold one."""
         return user == DEFAULT or connection in self._of_users or len(self._of_users) < self._users_max
 
     def user_changed(self, connection: Client) -> None:
-        """Note whose connection it is now."""
+        """Count a connection against the limit that applies to its current user."""
         if connection.state.user in (DEFAULT, NO_USER):
             self._of_users.discard(connection)
         else:
             self._of_users.add(connection)
 
     def confirm(self, done: Callable[[ErrorReply | None], None]) -> None:
-        """Call back when this node's state is at least as new as now, or with a refusal when it can't be."""
+        """Call `done` once this node has applied all that is committed by now, or with an error reply."""
         inquiry = ReadBarrier(done)
         self._replica.submit(inquiry.request, self._clock.monotonic_ms())
         self._driver.wake()
@@ -184,7 +184,7 @@ class ClientRegistry:
         return True
 
     def submit(self, request: Request) -> None:
-        """Bring a request to the replica, in the turn that follows."""
+        """Submit a request to the replica for the next turn."""
         now_ms = 0
         if self._time_due:  # once a turn: the replica keeps the latest
             self._time_due = False
@@ -198,7 +198,7 @@ class ClientRegistry:
         self._driver.wake()
 
     def resume(self) -> None:
-        """End a pause."""
+        """End a CLIENT PAUSE."""
         self.pause.end()
         self._driver.wake()
 
@@ -212,7 +212,7 @@ class ClientRegistry:
         return [connection.state for connection in self._connections.values()]
 
     def _may_hear(self, client: ClientState, argv: list[bytes]) -> bool:
-        """Tell whether a client still has the right to what it listens to; else it loses the connection."""
+        """Return whether a client still has permission for a subscription; if not, close it."""
         if self.may_give(client, argv):
             return True
         connection = self._connections.get(client.id)
@@ -225,7 +225,7 @@ class ClientRegistry:
         return None if connection is None else connection.state
 
     def may_give(self, client: ClientState, argv: list[bytes]) -> bool:
-        """Tell whether a client has the right to a command."""
+        """Return whether a client has permission to run a command."""
         if client.user == DEFAULT or self.logins is None:
             return True
         return self.logins.accounts.refuse((client.user, client.born), argv) is None
@@ -237,17 +237,17 @@ class ClientRegistry:
         )
 
     def _may_see(self, client: ClientState, key: bytes) -> bool:
-        """Tell whether a client may know of a key that it has not read."""
+        """Return whether a client may be told the name of a key that it has not read."""
         return self.may_give(client, [b"EXISTS", key])
 
     def _push(self, client: ClientState, data: bytes) -> None:
-        """Send a client what it has subscribed to."""
+        """Send a client a push message."""
         connection = self._connections.get(client.id)
         if connection is not None:
             connection.push(data)
 
     def _drop_subscribers(self) -> None:
-        """Close clients that have missed messages: a connection that stays hears them all."""
+        """Close all subscribers because messages were missed: an open connection must never have a gap."""
         if self._replica.removed:
             self.subscriptions.refusal = removed_refusal(self._replica.node.id)
         for connection in list(self._connections.values()):
@@ -255,13 +255,13 @@ class ClientRegistry:
                 connection.drop()
 
     def forget(self, client: ClientState) -> None:
-        """Send a client nothing any more that it has not asked for."""
+        """End a client's subscriptions, key tracking and MONITOR."""
         self.subscriptions.forget(client)
         self.tracking.end(client)
         self.monitors.forget(client)
 
     def kill(self, clients: Iterable[ClientState], asker: ClientState) -> None:
-        """Close connections; that of the client that asks for it as soon as it has its answer."""
+        """Close connections. That of the calling client is closed after it has its reply."""
         for client in clients:
             connection = self._connections.get(client.id)
             if connection is not None and client is asker:
@@ -270,18 +270,18 @@ class ClientRegistry:
                 connection.drop()
 
     def unblock(self, request: Request, refusal: ErrorReply | None) -> bool:
-        """End the wait of a command; tell whether it waited."""
+        """Unblock a blocking command; return whether it was blocked."""
         waited = self._replica.unblock(request, refusal)
         self._driver.wake()
         return waited
 
     def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
-        """End the wait of a client's command; tell whether it waited."""
+        """Unblock the command of the client with this ID; return whether it was blocked."""
         connection = self._connections.get(client)
         return connection is not None and connection.unblock(refusal)
 
     def count_copies(self, client: int, argv: list[bytes]) -> Reply:
-        """Answer a WAIT or WAITAOF of a client at once."""
+        """Answer a client's WAIT or WAITAOF without blocking."""
         connection = self._connections.get(client)
         index = 0 if connection is None else connection.written
         try:
@@ -292,7 +292,7 @@ class ClientRegistry:
     # --------------------------------------------------------- for the driver
 
     def finished(self, requests: list[Request]) -> None:
-        """Take the answered requests of a turn."""
+        """Schedule a flush for the connections whose requests were answered in this turn."""
         marked = self._marked
         if self.slow_log.stopwatch.slow:
             self.slow_log.look(requests)
@@ -307,11 +307,10 @@ class ClientRegistry:
                 marked.append(owner)
 
     def flush(self) -> None:
-        """Write every reply that is ready: one write per connection and turn. Then let waiting clients go
-        on."""
+        """Send all ready replies, with one write per connection, and then serve the deferred clients."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
-            self.slow_log.look()  # of clients of other nodes
+            self.slow_log.look()  # commands that clients of other nodes sent
         if self.pause.active and self.pause.is_over:
             self.resume()
         while self._inquiries:

@@ -1,4 +1,4 @@
-"""What a client is sent, in the order of its commands; encoded when it can be written, and not before."""
+"""A client's replies in command order. They are encoded only when they can be written."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ OUTPUT_BYTES_HIGH: Final = 128 * 1024
 
 
 class ReplyQueue:
-    """Replies that are ready, and requests that have theirs or wait for them."""
+    """Encoded replies, and requests that are answered or still in flight."""
 
     __slots__ = ("_counts", "_cursor", "awaited", "items", "unanswered")
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
         self.items: list[bytes | Request] = []
-        """Replies known beforehand stand here encoded."""
+        """A reply that needed no replica is stored encoded."""
         self._cursor = 0
-        """Replies of the request at the head that were encoded already."""
+        """How many replies of the first request are already encoded."""
         self.unanswered = 0
-        """Replies that the node has to give."""
+        """Commands in flight: replies from the replica that are not encoded yet."""
         self.awaited: tuple[Request, Callable[[Reply], Reply] | None] | None = None
-        """A request whose last answer decides what follows, such as a WATCH or a log-in, and what makes the
-        client's reply of it, if anything does. The commands behind it wait."""
+        """The request that later commands must wait for, such as a WATCH or a login, and an optional function
+        that turns its last reply into the one that the client gets."""
 
     def push(self, data: bytes) -> None:
-        """Add a message that answers no command. It does not wait for a command that is blocked.
+        """Add a push message. It overtakes a command that is blocked.
 
         That command has read nothing yet, so its reply can't be older than a message that overtakes it.
         """
@@ -48,9 +48,9 @@ class ReplyQueue:
             items.append(data)
 
     def take(self, parts: list[bytes]) -> int:
-        """Move what is ready to `parts`, until that is more than `OUTPUT_BYTES_HIGH`; return its bytes.
+        """Move ready replies to `parts` until they exceed `OUTPUT_BYTES_HIGH`; return their size.
 
-        Should the transport pause writing, what is not encoded costs no memory.
+        If the transport pauses writing, the replies not yet encoded cost no extra memory.
         """
         items = self.items
         size = taken = 0
@@ -78,10 +78,10 @@ class ReplyQueue:
         return size
 
     def _encode(self, request: Request, parts: list[bytes]) -> int:
-        """Encode replies of a request, all or as many as are sent at a time; return their bytes.
+        """Encode a request's replies, up to about `OUTPUT_BYTES_HIGH`; return their size.
 
-        `_cursor` says where to go on, and is 0 when the request is done. Its context says whether the client
-        speaks RESP3, or None when it wants no replies.
+        `_cursor` is where to continue, and 0 when the request is done. `request.context` says whether the
+        client speaks RESP3; it is None if the client has turned replies off.
         """
         replies, literals, resp3 = request.replies, request.literals, request.context
         assert replies is not None

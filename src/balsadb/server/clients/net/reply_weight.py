@@ -1,8 +1,7 @@
-"""What replies that a client does not read take of memory.
+"""Measures the memory of replies that a client has not read.
 
-They wait as references to values, and a value that several replies share is there once. So they are weighed
-by the objects that they keep alive, which takes a look at each; that is done only while a client does not
-read.
+Queued replies are references to values, and a value that several replies share counts once. Measuring has to
+visit every object that they keep alive, so it is done only for write-blocked clients.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from balsadb.replica.request import Request
 
 
 def unread_bytes(waiting: Iterable[bytes | Request]) -> int:
-    """Return the bytes of everything that stands in line, encoded or not."""
+    """Return the memory of all queued replies, encoded or not."""
     seen: set[int] = set()
     size = 0
     for item in waiting:

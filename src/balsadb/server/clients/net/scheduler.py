@@ -1,6 +1,6 @@
-"""Shares the turns of a node between its clients, so that none of them keeps the others waiting.
+"""Shares a node's turns between its clients, so that no client starves the others.
 
-A client that sends or asks for much has a slice in each turn, in which it goes on where it was.
+A client with a lot of input or output gets one slice per turn, and continues in the next turn.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from balsadb.server.clients.net.base import Client
 from balsadb.server.runtime.driver import Driver
 
 HELD_BYTES_HIGH: Final = 32 * 1024 * 1024
-"""Past this many bytes of unanswered requests on this node no client is read; half of the refusing bound."""
+"""With more bytes of requests in flight no client is read. At twice as much the replica rejects requests."""
 TURN_COMMANDS_MAX: Final = 8_192
-"""Commands that are taken from all clients in one turn; what else has come waits for the next one. So the
-messages of the other servers, which come between turns, never wait long behind clients (rule B1). As many
-again are taken from clients that send little, so that they don't wait behind clients that send much."""
+"""Commands accepted from all clients in one turn; the rest waits for the next. Peer messages are handled
+between turns, so this bounds how long clients can delay them (rule B1). Clients that send little have a
+second budget of this size, so that they don't queue behind clients that send a lot."""
 TURN_INPUT_SECONDS_MAX: Final = 0.010
-"""Time for input that takes long, about: when it comes, and once more for what had to wait."""
+"""Approximate time budget of a turn for large input: once on arrival, and once more for deferred input."""
 TURN_OUTPUT_SECONDS_MAX: Final = 0.002
-"""Time for replies that are too long to be written at once, about: the kernel takes megabytes of each."""
+"""Approximate time budget of a turn for replies too long for one write; the kernel accepts megabytes each."""
 TURN_RESUMES_MAX: Final = 64
-"""Clients that had to wait and are read again in one turn: each may have a quarter of a megabyte ready."""
+"""Paused clients that are resumed in one turn: each may have 256 KiB ready to read."""
 
 
 class Scheduler:
-    """The clients that have more to do than they had a turn for."""
+    """Round-robin queues of the clients that have work left over."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
@@ -34,54 +34,53 @@ class Scheduler:
         self.commands_processed = 0
         """Commands of all clients since the start."""
         self.commands_processed_max = TURN_COMMANDS_MAX
-        """When `commands_processed` has come so far, whatever else arrives waits for the next turn."""
+        """Once `commands_processed` reaches this, further input is deferred to the next turn."""
         self._resumes_left = TURN_RESUMES_MAX
         self._waiting: dict[Client, None] = {}
-        """Clients with more input than they had a turn for, or that are not read; the one that waits longest
-        is first. A dict, so that each is in it once."""
+        """Clients with deferred input or paused reading, longest waiting first (an ordered set)."""
         self._gathering: dict[Client, None] = {}
-        """Those whose commands of this turn are passed on together at its end."""
+        """Clients whose commands parsed in this turn are dispatched together at its end."""
         self._writing: dict[Client, None] = {}
-        """Clients with more replies than were written at once; the one that waits longest is first."""
+        """Clients with more replies than one write took, longest waiting first."""
         self._until = 0.0
-        """When this turn's time for input is over; 0 when none was spent."""
+        """When this turn's time budget for input ends; 0 until it is first used."""
 
     @property
     def overloaded(self) -> bool:
-        """Tell whether the node holds too many requests to read clients (rule B1)."""
+        """Whether the node has too many requests in flight to read from clients (rule B1)."""
         return self._requests.held_bytes > HELD_BYTES_HIGH
 
     @property
     def has_room_for_small(self) -> bool:
-        """Tell whether clients that send little may be served although this turn has had its commands."""
+        """Whether clients that send little may still be served after the turn's main budget is used up."""
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
     def go_on_later(self, connection: Client) -> None:
-        """Let a connection go on after all others that wait, and not while the node is overloaded."""
+        """Queue a connection for a time slice. No slices are given while the node is overloaded."""
         self._waiting[connection] = None
 
     def gathers(self, connection: Client) -> None:
-        """Let a connection pass on what it has parsed when all had their turn."""
+        """Have a connection dispatch its parsed commands after all clients have had their slices."""
         self._gathering[connection] = None
 
     def write_later(self, connection: Client) -> None:
-        """Let a connection write more replies after those of all others."""
+        """Queue a connection to write more replies after the others."""
         self._writing[connection] = None
 
     def has_time(self) -> bool:
-        """Tell whether more input that takes long may be taken in this turn."""
+        """Return whether this turn's budget allows more large input."""
         now = perf_counter()
         if not self._until:
             self._until = now + TURN_INPUT_SECONDS_MAX
         return now < self._until and self.commands_processed < self.commands_processed_max
 
     def may_resume(self) -> bool:
-        """Tell whether one more client may be read again in this turn."""
+        """Use up one of this turn's resumes of a paused client; return False if none is left."""
         self._resumes_left -= 1
         return self._resumes_left >= 0
 
     def end_turn(self) -> None:
-        """Let clients that had to wait go on, when all others have their answers."""
+        """Reset the budgets and serve the queued clients, after all other clients have their replies."""
         if self._writing:
             self._write_on()
         self._resumes_left = TURN_RESUMES_MAX
@@ -91,7 +90,7 @@ class Scheduler:
             self._go_on()
 
     def _write_on(self) -> None:
-        """Write more of long replies, client by client, for a while."""
+        """Continue long replies, client by client, until the time budget is used up."""
         until = perf_counter() + TURN_OUTPUT_SECONDS_MAX
         while self._writing:
             connection = next(iter(self._writing))
@@ -106,7 +105,7 @@ class Scheduler:
             self._driver.wake_to_end()
 
     def _go_on(self) -> None:
-        """Let clients that wait take more of their input or read again, one after the other, for a while."""
+        """Let queued clients process deferred input or resume reading, until the time budget is used up."""
         self._until = perf_counter() + TURN_INPUT_SECONDS_MAX
         before = -1
         while self._waiting and self.commands_processed != before:
@@ -126,10 +125,9 @@ class Scheduler:
             self._driver.wake()
 
     def _give_slices(self) -> bool:
-        """Parse some input of all waiting clients; tell whether there is time for more."""
+        """Give each queued client slices for parsing; return whether time is left."""
         before = -1
-        # Round by round: each client has its slice before any has two, so that a few can't use all of the
-        # time.
+        # Round-robin: every client gets one slice before any gets two, so a few can't use up the budget.
         while self._waiting and self.commands_processed != before:
             before = self.commands_processed
             for connection in list(self._waiting):

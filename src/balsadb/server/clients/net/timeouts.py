@@ -1,4 +1,4 @@
-"""Looks after the clients from time to time, and closes those that are stuck or silent for too long."""
+"""Periodically closes clients that are stuck or have been idle for too long."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
 
 SWEEP_SECONDS: Final = 1.0
-"""How often stuck clients are looked for."""
+"""Interval between checks for stuck clients."""
 SWEEP_PARTS: Final = 16
-"""Parts of a sweep, so that ten thousand clients don't delay the others."""
+"""A sweep is split into this many parts, so that checking ten thousand clients does not stall the node."""
 GIVE_BACK_BYTES: Final = 16 * 1024 * 1024
-"""When clients hold this much less than they did, memory is given back to the system. Else it stays with the
-process in pieces, and the next attack takes more."""
+"""When client buffers have shrunk by this much, free memory is returned to the OS. Otherwise it stays in the
+process, fragmented, and the next burst allocates more."""
 
 
 class Sweeper:
@@ -39,26 +39,26 @@ class Sweeper:
         self._scheduler = scheduler
         self._replica = replica
         self.idle_ms_max = idle_ms_max
-        """A client that is silent for as long is closed; 0: none is."""
+        """A client that is idle for this long is closed; 0 turns the timeout off."""
         self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
         self._to_sweep: list[list[Client]] = []
-        """What is left of the sweep under way."""
+        """The remaining parts of the current sweep."""
         self.lively: set[Client] = set()
-        """Clients that were written to, are stuck or hold something since the last sweep: only they need
-        a look, and there may be ten thousand others."""
+        """Clients that were flushed, are stuck or have held memory since the last sweep. Only these need
+        checking, and there may be ten thousand others."""
         self._most_buffered = 0
-        """The most that clients held at a sweep since memory was given back."""
+        """Peak memory of all clients at any sweep since memory was last returned to the OS."""
 
     def start(self) -> None:
-        """Begin to sweep."""
+        """Start sweeping."""
         self._sweeping.start()
 
     def stop(self) -> None:
-        """Sweep no more."""
+        """Stop sweeping."""
         self._sweeping.stop()
 
     def close_idle(self, idle_ms_max: int) -> None:
-        """Close clients that are silent for as long, from now on; 0: none."""
+        """Set the idle timeout; 0 turns it off."""
         self.idle_ms_max = idle_ms_max
 
     def _sweep(self) -> None:
@@ -69,7 +69,7 @@ class Sweeper:
         self.sweep(self._to_sweep.pop())
 
     def to_look_at(self) -> list[Client]:
-        """Return the clients that a sweep has to look at."""
+        """Return the clients that the next sweep has to check."""
         clients = list(self._connections.values() if self.idle_ms_max else self.lively)
         self.lively.clear()
         return clients
@@ -81,7 +81,7 @@ class Sweeper:
             asyncio.get_running_loop().run_in_executor(None, give_back)
 
     def sweep(self, connections: Sequence[Client]) -> None:
-        """Close clients that are stuck or idle: they hold memory and a place."""
+        """Close clients that are stuck or idle: they hold memory and a connection slot."""
         for connection in connections:
             try:
                 self._look_at(connection)
@@ -102,11 +102,11 @@ class Sweeper:
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            connection.weigh()  # a little unread input is not reported otherwise
+            connection.weigh()  # small amounts are not reported otherwise
             self.lively.add(connection)
 
     def _is_idle(self, connection: Client, now_ms: int) -> bool:
-        """Tell whether a client has said nothing for too long, by the monotonic clock."""
+        """Return whether a client has been idle for too long, by the monotonic clock."""
         last_ms = connection.state.last_command_ms
         if last_ms != connection.noticed_ms or connection.awaits_answers:
             connection.noticed_ms, connection.quiet_since_ms = last_ms, now_ms

@@ -1,7 +1,7 @@
-"""How often the clients of this node name each key, for OBJECT FREQ and `redis-cli --hotkeys`.
+"""Counts key accesses by this node's clients, for OBJECT FREQ and `redis-cli --hotkeys`.
 
-As in Redis, uses are counted only while `maxmemory-policy` is an LFU one. The counts are no part of the
-state: the state refuses OBJECT FREQ, and the connection puts the count in the place of that refusal.
+As in Redis, accesses are counted only while `maxmemory-policy` is an LFU policy. The counts are not
+replicated: the state machine answers OBJECT FREQ with an error, which the connection replaces with the count.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 
 KEYS_MAX: Final = 10_000
-"""Keys of one generation. A count is forgotten when a whole generation passes without a use of its key."""
+"""Keys per generation. A count is dropped when its key is not accessed for a whole generation."""
 _LOOKS: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
-"""Commands that are no use of a key: tools send them for all keys."""
+"""Commands that don't count as an access, because tools send them for every key."""
 
 
 class KeyFrequency:
@@ -35,7 +35,7 @@ class KeyFrequency:
         self._young, self._old = {}, {}
 
     def count(self, database: int, commands: Sequence[list[bytes]]) -> None:
-        """Count the keys of commands that a client has given."""
+        """Count the key accesses of a client's commands."""
         for argv in commands:
             command = lookup(argv[0])
             if command is not None and command.name == b"ONCE" and len(argv) > ONCE_ARGUMENTS:
@@ -50,7 +50,7 @@ class KeyFrequency:
                     self._young, self._old = {}, self._young
 
     def answer(self, database: int, key: bytes, reply: Reply) -> Reply:
-        """Return what a client is told of an OBJECT FREQ to which the state has given `reply`."""
+        """Return the client's reply to an OBJECT FREQ that the state machine has answered with `reply`."""
         return self._find(hash((database, key))) if reply is USES_NOT_COUNTED else reply
 
     def _find(self, name: int) -> int:

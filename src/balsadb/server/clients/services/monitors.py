@@ -1,7 +1,7 @@
-"""Clients that see every command that clients give to this node, by MONITOR.
+"""MONITOR: streams the commands that this node receives to the monitoring clients.
 
-Commands are shown as they come, those of a transaction when they are queued. A client that reads its lines
-too slowly is closed, as one that reads messages too slowly is (`connection.PUSHED_BYTES_MAX`).
+Commands are shown on arrival, those of a transaction when they are queued. Like a subscriber, a monitor that
+reads too slowly is closed (`connection.PUSHED_BYTES_MAX`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from balsadb.server.clients.services.subscriptions import Deliver, MayHear
 
 WORDS_MAX: Final = 128
 WORD_BYTES_MAX: Final = 1_024
-"""What is shown of a command: to write out a value of megabytes would keep all clients waiting."""
+"""Commands are truncated to these limits: formatting a value of megabytes would stall all clients."""
 
 _ODD: Final = re.compile(rb'[^ -~]|["\\]')
 _ESCAPED: Final = {bytes([byte]): b"\\x%02x" % byte for byte in range(256)} | {
@@ -32,23 +32,23 @@ _ESCAPED: Final = {bytes([byte]): b"\\x%02x" % byte for byte in range(256)} | {
 
 
 class Monitors:
-    """The clients of one node that watch."""
+    """The monitoring clients of one node."""
 
     def __init__(
         self, deliver: Deliver, may_hear: MayHear, may_give: MayHear, wall_us: Callable[[], int]
     ) -> None:
-        """`may_hear` tells whether a client may still watch, `may_give` whether it may give a command."""
+        """`may_hear` checks that a client may still monitor, `may_run` that it may run a shown command."""
         self.clients: dict[ClientState, None] = {}
         self._deliver, self._may_hear, self._may_give = deliver, may_hear, may_give
         self._wall_us = wall_us
 
     def add(self, client: ClientState) -> None:
-        """Let a client watch."""
+        """Start sending commands to a client."""
         client.monitoring = True
         self.clients[client] = None
 
     def forget(self, client: ClientState) -> None:
-        """Let a client watch no more."""
+        """Stop sending commands to a client."""
         client.monitoring = False
         self.clients.pop(client, None)
 
@@ -70,5 +70,5 @@ class Monitors:
 
 
 def quote(word: bytes) -> bytes:
-    """Write a word as Redis does, so that it stays on its line."""
+    """Quote and escape an argument as Redis does, so that it stays on one line."""
     return b'"%b"' % _ODD.sub(lambda found: _ESCAPED[found[0]], word)

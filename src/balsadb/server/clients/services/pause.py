@@ -1,4 +1,4 @@
-"""CLIENT PAUSE: the clients of this node wait for a while, and nothing that they asked for is lost."""
+"""CLIENT PAUSE: holds back the requests of this node's clients for a time, without losing any."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _DATA: Final = frozenset({RequestKind.READ, RequestKind.STALE_READ, RequestKind.
 
 
 class Pause:
-    """Holds requests back. What the node answers alone, and changes of the cluster, go on."""
+    """Holds requests back. Local commands and cluster changes are not paused."""
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
@@ -19,17 +19,17 @@ class Pause:
         self._kinds: frozenset[RequestKind] = frozenset()
         self._held: list[Request] = []
         self._orders: set[ConnectionOrder] = set()
-        """Connections with held requests: what follows those waits, too."""
+        """Connections with held requests; their later requests are held too, to keep the order."""
         self.active = False
 
     def begin(self, milliseconds: int, writes_only: bool) -> None:
-        """Hold back what comes from now on. A second pause may make the first longer and not shorter."""
+        """Start holding requests. A second pause can extend the first but not shorten it."""
         self._until_ms = max(self._until_ms, self._replica.now_ms + milliseconds)
         self._kinds = frozenset({RequestKind.WRITE}) if writes_only else _DATA
         self.active = True
 
     def end(self) -> None:
-        """Let go on what was held back."""
+        """End the pause and submit the held requests."""
         self.active, self._until_ms = False, 0
         held, self._held = self._held, []
         self._orders.clear()
@@ -41,11 +41,11 @@ class Pause:
 
     @property
     def is_over(self) -> bool:
-        """Tell whether its time has passed."""
+        """Whether the pause has timed out."""
         return self._replica.now_ms >= self._until_ms
 
     def takes(self, request: Request) -> bool:
-        """Hold a request back, or tell that it may go on."""
+        """Hold a request if the pause applies to it; return whether it was held."""
         order = request.order
         if request.kind not in self._kinds and order not in self._orders:
             return False

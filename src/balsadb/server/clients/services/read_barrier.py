@@ -1,4 +1,4 @@
-"""A question that a node asks for itself, as a client would ask it."""
+"""A linearizable read that the node issues itself, to bring its applied state up to date."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 
 
 class ReadBarrier:
-    """Waits until what this node has applied is at least as new as the question (rule R1)."""
+    """Waits until this node has applied everything that was committed when the barrier was made (rule R1)."""
 
     state: Final = None
-    """It is no client."""
+    """The owner of a request normally has a `ClientState`; a barrier has none."""
 
     def __init__(self, done: Callable[[ErrorReply | None], None]) -> None:
         self._done = done
         self.request = Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0)
 
     def flush(self) -> None:
-        """Take the answer, at the end of the turn that gave it."""
+        """Report the result, at the end of the turn in which the read completed."""
         assert self.request.replies is not None
         reply = self.request.replies[0]
         self._done(reply if isinstance(reply, ErrorReply) else None)

@@ -1,6 +1,6 @@
-"""What of a client's commands others may see: operators in SLOWLOG and MONITOR.
+"""Redacts commands for SLOWLOG and MONITOR.
 
-Passwords are taken out here. Whether the one who looks has the right to a command is asked by the callers.
+Passwords are removed here. The callers check whether the viewer has permission for a command.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ REDACTED: Final = b"(redacted)"
 
 
 def disclose(argv: Sequence[bytes]) -> list[bytes] | None:
-    """Return a command without passwords, in the words of its client; None: it is none, and may be a
-    password."""
+    """Return a command as its client sent it, with passwords redacted. None for an invalid command, which
+    might be a password."""
     words = [*argv[RUN_AS_ARGUMENTS:]] if argv[0] == RUN_AS else [*argv]
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]
-    if b"." in name:  # what a node has made of it
+    if b"." in name:  # an internal command that the node made from the client's
         return [ASKED_AS.get(name, name.partition(b".")[0])]
     command = lookup(name)
     if command is None or not command.check_arity(len(words)):
@@ -36,7 +36,7 @@ def disclose(argv: Sequence[bytes]) -> list[bytes] | None:
 
 
 def first_secret(command: Command, words: Sequence[bytes]) -> int:
-    """Return from which word on a password may stand."""
+    """Return the index of the first argument that may be a password."""
     match command.name:
         case b"AUTH":
             return 1
@@ -50,7 +50,7 @@ def first_secret(command: Command, words: Sequence[bytes]) -> int:
 
 
 def is_for_operators(words: Sequence[bytes]) -> bool:
-    """Tell whether a command is one of administration, which a MONITOR does not show."""
+    """Return whether a command is an admin command, which MONITOR does not show."""
     command = lookup(words[0])
     if command is None or not command.subcommands:
         return command is None or b"admin" in command.flags
@@ -59,7 +59,7 @@ def is_for_operators(words: Sequence[bytes]) -> bool:
 
 
 def shorten(words: Sequence[bytes], words_max: int, bytes_max: int) -> list[bytes]:
-    """Return the words cut to a length, with a note of what is left out, as Redis writes it."""
+    """Truncate a command's arguments in number and length, noting what is left out as Redis does."""
     kept = words if len(words) <= words_max else words[: words_max - 1]
     found = [
         word

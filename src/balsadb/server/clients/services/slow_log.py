@@ -1,8 +1,8 @@
 """The commands that took long to run at this node, for SLOWLOG.
 
-What counts is the time that a command itself takes, as in Redis: all other clients wait meanwhile. Its
-waiting for its turn, for other nodes and for the disk does not count. A command that changes data runs on
-every node, and is noted by the one whose client has sent it.
+As in Redis, only a command's execution time counts, during which all other clients wait. Time spent queueing
+or waiting for other nodes and the disk does not. A write runs on every node, and is logged by the node whose
+client sent it.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from balsadb.server.clients.services.redaction import disclose, shorten
 from balsadb.server.telemetry.latency import COMMAND, Latency
 
 ENTRIES_LIMIT: Final = 4_096
-"""Beyond this `slowlog-max-len` keeps no more: each entry may take 4 KiB."""
+"""Hard limit on `slowlog-max-len`: each entry may take 4 KiB."""
 NEVER_NS: Final = 2**61
 WORDS_MAX: Final = 32
 WORD_BYTES_MAX: Final = 128
-"""What is kept of a command, as in Redis."""
+"""Commands are truncated to these limits, as in Redis."""
 
 
 class Entry(NamedTuple):
@@ -36,14 +36,14 @@ class Entry(NamedTuple):
     words: list[bytes]
     address: str
     name: bytes
-    """What the client calls itself."""
+    """The name set by CLIENT SETNAME."""
 
 
 class SlowLog:
     """The newest slow commands of one node."""
 
     def __init__(self, wall_ms: Callable[[], int], watch: Callable[[Stopwatch | None], None]) -> None:
-        """`watch` has the commands timed from now on by a stopwatch, or by none."""
+        """`watch` installs the stopwatch that times commands, or removes it when given None."""
         self.entries: deque[Entry] = deque()
         """The newest first."""
         self.slower_than_us, self.entries_max = SLOWER_THAN_US.default, SLOW_COMMANDS.default
@@ -51,17 +51,17 @@ class SlowLog:
         self._wall_ms, self._watch = wall_ms, watch
         self._number = 0
         self.limit_ns = 0
-        """What takes as long is a slow command; more than anything takes when none is to be noted."""
+        """Commands that take at least this long are logged; `NEVER_NS` when the slow log is off."""
         self.stopwatch = Stopwatch(perf_counter_ns, 0)
         self._choose_limit()
 
     def choose(self, slower_than_us: int) -> None:
-        """Note commands that take as long; a negative number: none."""
+        """Set the slow log's threshold; a negative value turns it off."""
         self.slower_than_us = slower_than_us
         self._choose_limit()
 
     def choose_latency(self, threshold_ms: int) -> None:
-        """Note for LATENCY what takes as long; 0: nothing."""
+        """Set the threshold of LATENCY; 0 turns it off."""
         self.latency.threshold_ms = threshold_ms
         self._choose_limit()
 
@@ -81,21 +81,21 @@ class SlowLog:
             self.entries.pop()
 
     def look(self, answered: Sequence[Request] = ()) -> None:
-        """Take what the stopwatch has found in this turn, whose requests were answered."""
+        """Log the slow commands that the stopwatch found in this turn; `answered` gives their clients."""
         slow, self.stopwatch.slow = self.stopwatch.slow, []
         # By identity: the same command may have come from several clients.
         givers: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
         for request in answered:
             for argv in (*request.commands, *[read for _, read in request.reads]):
                 if id(argv) in givers:
-                    givers[id(argv)] = request.order.owner.state  # None when the node has asked for itself
+                    givers[id(argv)] = request.order.owner.state  # None for the node's own read barrier
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
             if (giver := givers[id(argv)]) is not None:
                 self.add(giver, argv, took_ns)
 
     def add(self, client: ClientState, argv: Sequence[bytes], took_ns: int) -> None:
-        """Note a command of a client, if it took long."""
+        """Log a client's command if it reached the threshold."""
         words = disclose(argv) if took_ns >= self.limit_ns else None
         if words is None or not self.entries_max:
             return

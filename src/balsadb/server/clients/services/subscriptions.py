@@ -1,7 +1,7 @@
 """The subscribers of channels at this node.
 
-Every node delivers what is published when it applies the entry with it. So all subscribers of all nodes
-hear the same in the same order, and what a transaction publishes if and only if it commits.
+Every node delivers a message when it applies the log entry that publishes it. So the subscribers of all nodes
+get the same messages in the same order, and those of a transaction if and only if it commits.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 
 CHANNELS_MAX: Final = 65_536
-"""Channels and patterns of one client; past it nothing more is subscribed."""
+"""Limit on the channels and patterns of one client."""
 CLIENT_BYTES_MAX: Final = 32 * 1024 * 1024
-"""What they may take."""
+"""Memory limit for the subscriptions of one client."""
 NODE_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The same for those of all clients."""
+"""Memory limit for the subscriptions of all clients."""
 SUBSCRIPTION_BYTES: Final = 320
-"""What one takes besides its name."""
+"""Memory overhead of a subscription, on top of its name."""
 _TOO_LARGE: Final = ErrorReply(b"ERR subscriptions take too much memory, of this client or of all")
 _TOO_MANY: Final = ErrorReply(b"ERR a client subscribes to %d channels at most" % CHANNELS_MAX)
 
 
 class Kind(IntEnum):
-    """What a subscription is about."""
+    """The kind of a subscription."""
 
     CHANNEL = 0
     PATTERN = 1
@@ -43,9 +43,9 @@ WORDS: Final = {
 }
 
 Deliver = Callable[[ClientState, bytes], None]
-"""Sends encoded messages to a client, behind what it was sent before."""
+"""Queues encoded messages for a client, after its earlier replies."""
 MayHear = Callable[[ClientState, list[bytes]], bool]
-"""Tells whether a client could still give the command by which it has subscribed to something."""
+"""Checks that a client still has permission for the command by which it subscribed."""
 
 
 class Subscriptions:
@@ -57,21 +57,21 @@ class Subscriptions:
         may_hear: MayHear = lambda client, argv: True,
         listen: Callable[[bool], None] = lambda wanted: None,
     ) -> None:
-        """`listen` is told when there are subscribers, and when there are none any more."""
+        """`listen` is called with True when there are subscribers, and with False when the last has gone."""
         self._deliver = deliver
         self._may_hear = may_hear
         self._listen = listen
         self._clients: dict[Kind, dict[bytes, dict[ClientState, None]]] = {kind: {} for kind in Kind}
-        """By channel or pattern, in the order of their coming."""
+        """Subscribers by channel or pattern, in the order in which they subscribed."""
         self._globs: dict[bytes, Glob] = {}
-        """Of the patterns."""
+        """The compiled form of each subscribed pattern."""
         self._bytes = 0
-        """What the subscriptions of all clients take."""
+        """Memory of all subscriptions."""
         self.refusal: ErrorReply | None = None
-        """What new subscribers are told, once this node will never hear a message again."""
+        """The error for new subscribers once this node will never receive a message again."""
 
     def subscribe(self, client: ClientState, kind: Kind, names: Iterable[bytes]) -> list[Reply]:
-        """Let a client listen to channels or patterns; return a reply for each."""
+        """Subscribe a client to channels or patterns; return a reply for each."""
         replies: list[Reply] = []
         for name in names:
             if self.refusal is not None:
@@ -98,7 +98,7 @@ class Subscriptions:
         return replies
 
     def unsubscribe(self, client: ClientState, kind: Kind, names: Sequence[bytes]) -> list[Reply]:
-        """Let a client listen no more to channels or patterns, or to none; return a reply for each."""
+        """Unsubscribe a client from the named channels or patterns, or from all; return a reply for each."""
         own = client.subscribed.get(kind, {})
         replies: list[Reply] = []
         wanted: list[bytes | None] = [*(names or own)]
@@ -110,7 +110,7 @@ class Subscriptions:
         return replies
 
     def forget(self, client: ClientState) -> None:
-        """Let a client listen to nothing."""
+        """Remove all subscriptions of a client."""
         for kind, names in client.subscribed.items():
             for name in names:
                 self._forget(client, Kind(kind), name)
@@ -144,7 +144,7 @@ class Subscriptions:
                     message.receivers += len(listeners)
 
     def _listeners(self, kind: Kind, name: bytes) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern, without those that have lost the right to it."""
+        """Return the subscribers of a channel or pattern that still have permission for it."""
         command = [WORDS[kind][0], name]
         return [client for client in [*self._clients[kind].get(name, ())] if self._may_hear(client, command)]
 
@@ -177,7 +177,7 @@ class Subscriptions:
 
 
 def count(client: ClientState, kind: Kind) -> int:
-    """Return what a reply tells of a client's subscriptions: those to shard channels are counted apart."""
+    """Return the subscription count that a reply reports; shard channels are counted separately."""
     subscribed = client.subscribed
     if kind is Kind.SHARD:
         return len(subscribed.get(Kind.SHARD, ()))

@@ -1,8 +1,9 @@
-"""CLIENT TRACKING: clients that keep what they have read are told when it changes.
+"""CLIENT TRACKING: sends invalidations to clients that cache what they have read.
 
-The node that answered a read remembers its keys, and tells the client when it applies a change of one. It
-knows up to which log index the changes are in the answer, so none is missed between the two. A client hears
-of a key once; then it is forgotten until it is read again. With BCAST it hears of all keys with a prefix.
+The node that served a read remembers its keys, and invalidates a key when it applies a change to it. It knows
+the log index that the read reflected, so no change between the two is missed. A client gets one invalidation
+per key; the key is then untracked until it is read again. With BCAST it gets invalidations for all keys with
+a prefix.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ from balsadb.server.clients.context.client_state import ClientState, TrackingSta
 from balsadb.server.clients.context.settings import TRACKED_KEYS
 
 KEYS_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of all keys that are remembered, with their readers; past it clients must forget the oldest."""
+"""Memory limit of the tracking table; beyond it the oldest keys are invalidated."""
 KEY_BYTES: Final = 256
-"""What a key takes besides its own bytes."""
+"""Memory overhead of a tracked key, on top of its name."""
 READER_BYTES: Final = 48
-"""What each of its readers takes."""
+"""Memory for each client that has read a tracked key."""
 CHANNEL: Final = b"__redis__:invalidate"
 
 
 class Tracking:
-    """What the clients of one node want to hear of."""
+    """The tracking table of one node."""
 
     def __init__(
         self,
@@ -41,20 +42,21 @@ class Tracking:
         may_see: Callable[[ClientState, bytes], bool],
         switch: Callable[[bool], None],
     ) -> None:
-        """`deliver` sends a client bytes, and `find` returns one by its number.
+        """`deliver` sends bytes to a client, and `find` returns a client by its ID.
 
-        `may_see` tells whether a client has a right to a key, and `switch` has changes told, or not any more.
+        `may_see` checks a client's permission for a key. `switch` turns the reports of changed keys on or
+        off.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._interests: dict[TrackingState, None] = {}
         self._readers: dict[bytes, dict[TrackingState, Index]] = {}
-        """By key: the clients that have read it, with the changes up to which log index. Those of old
-        interests are still there until the key changes."""
+        """For each key, the clients that have read it and the log index that each read reflected. Clients
+        that have stopped tracking stay listed until the key changes."""
         self._bytes = 0
-        """Of these keys."""
+        """Memory of `_readers`."""
         self._prefixes: dict[bytes, dict[TrackingState, None]] = {}
         self.keys_max = TRACKED_KEYS.default
-        """The same for their number, by CONFIG SET; 0 for no other bound than that of the bytes."""
+        """`tracking-table-max-keys`; with 0 only `KEYS_BYTES_MAX` applies."""
 
     @property
     def clients(self) -> int:
@@ -63,12 +65,12 @@ class Tracking:
 
     @property
     def keys(self) -> int:
-        """How many keys are remembered."""
+        """How many keys are tracked."""
         return len(self._readers)
 
     @property
     def items(self) -> int:
-        """How many clients have read them, counted for each key."""
+        """The number of (key, client) pairs in the table."""
         return sum(map(len, self._readers.values()))
 
     @property
@@ -77,7 +79,7 @@ class Tracking:
         return len(self._prefixes)
 
     def begin(self, interest: TrackingState, prefixes: Sequence[bytes]) -> None:
-        """Tell a client of what it reads, or of all keys with some prefixes."""
+        """Start tracking for a client: the keys that it reads, or all keys with one of `prefixes`."""
         if not self._interests:
             self._switch(True)
         self._interests[interest] = None
@@ -86,7 +88,7 @@ class Tracking:
             self._prefixes.setdefault(prefix, {})[interest] = None
 
     def end(self, client: ClientState) -> None:
-        """Tell a client of nothing any more."""
+        """Stop tracking for a client."""
         interest, client.tracking = client.tracking, None
         if interest is None:
             return
@@ -105,14 +107,14 @@ class Tracking:
         self._bytes = 0
 
     def limit(self, keys_max: int) -> None:
-        """Remember no more keys than that."""
+        """Set the limit on tracked keys."""
         self.keys_max = keys_max
         self._trim()
 
     # ------------------------------------------------------------------ reads
 
     def remember(self, requests: Sequence[Request]) -> None:
-        """Note what was read, before `tell` is given the changes of the same turn."""
+        """Track the keys that requests have read. Must run before `tell` gets the same turn's changes."""
         for request in requests:
             interest: TrackingState | None = request.tracker
             if interest is None or interest.ended:
@@ -141,7 +143,7 @@ class Tracking:
     # ---------------------------------------------------------------- changes
 
     def tell(self, touched: Sequence[Touched]) -> None:
-        """Tell the clients what has happened to keys."""
+        """Send the invalidations for changed keys."""
         for one in touched:
             if one.key is None:
                 self._forget_keys()
@@ -156,7 +158,7 @@ class Tracking:
         readers = self._readers[key]
         for interest, seen in list(readers.items()):
             if seen >= change.index and not interest.ended:
-                continue  # it has read what the change has made
+                continue  # the client's read already included this change
             del readers[interest]
             self._bytes -= READER_BYTES
             if not (interest.ended or (interest.no_loop and _writer(change) is interest.client)):
@@ -165,7 +167,7 @@ class Tracking:
             self._forget(key)
 
     def _broadcast(self, touched: Sequence[Touched]) -> None:
-        """Tell the clients with prefixes, each prefix at once."""
+        """Send the invalidations of BCAST clients, in one message per prefix."""
         writers: dict[bytes, ClientState | None] = {}
         for one in touched:
             if one.key is not None:
@@ -180,7 +182,7 @@ class Tracking:
                     self._send(interest, seen)
 
     def _send(self, interest: TrackingState, keys: Sequence[bytes] | None) -> None:
-        """Send a client the keys that it must read again; None for all."""
+        """Send a client an invalidation of `keys`; None means all keys."""
         target: ClientState | None = interest.client
         if interest.redirect:
             target = self._find(interest.redirect)
@@ -198,7 +200,7 @@ class Tracking:
 
 
 def _writer(change: Touched) -> ClientState | None:
-    """Return the client that has made a change, if it was one of this node alone."""
+    """Return the client that made a change, if it was a single client of this node."""
     if change.writer is None or change.writer.owner is None:
         return None
     state: ClientState | None = getattr(change.writer.owner, "state", None)
