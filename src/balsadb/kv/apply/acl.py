@@ -1,14 +1,14 @@
-"""Users with their passwords and rights. Replicated state (rule S7).
+"""Users with their passwords and permissions, as part of the replicated state (rule S7).
 
-What holds at every moment, on every replica after the same entry:
+Invariants, on every replica after the same entry:
 
-* A user is the name and the log index at which it was made: a later user of the same name is another one.
-* A command runs with the rights that its user has at the command's own place in the log, so a late payload
-  uses no right that was taken away.
-* A user who is deleted or switched off has no rights.
-* `default` is not in here: it may do everything, and its password is the matter of each node.
-* There are no passwords in here, only salted hashes, made by the node that puts a change into the log.
-* Counts and bytes are bounded by constants.
+* A user is identified by name and by the log index of its creation, so a re-created user is a different one.
+* A command runs with the permissions that its user has at the command's position in the log, so a delayed
+  batch can't use a revoked permission.
+* A deleted or disabled user has no permissions.
+* `default` is not stored here: it has all permissions, and each node configures its password.
+* Only salted hashes of passwords are stored, computed by the node that proposes the change.
+* The number and size of users are bounded by constants.
 """
 
 from __future__ import annotations
@@ -45,9 +45,9 @@ from balsadb.kv.state.user import AccountView, User
 from balsadb.util.messagepack import Decoder
 
 DEFAULT: Final = b"default"
-"""The user who may do everything. Its commands need no mark in the log."""
+"""The user with all permissions. Its commands are logged without a user name."""
 SECRET: Final = b"(redacted)"
-"""Stands in error texts for a modifier that is about a password."""
+"""Replaces a password rule in error messages."""
 _SECRETS: Final = (b">", b"<", b"#", b"!")
 
 _HASH_BYTES: Final = len(b"scrypt:") + 32 + 1 + 64
@@ -57,7 +57,7 @@ _KEY_KINDS: Final = {b"%R": b"%R~", b"%W": b"%W~", b"%RW": b"~", b"%WR": b"~", b
 
 
 class Account:
-    """A user with the rights that follow from its rules."""
+    """A user with the permissions compiled from its rules."""
 
     __slots__ = ("rights", "user")
 
@@ -67,7 +67,7 @@ class Account:
 
     @property
     def reads_all_keys(self) -> bool:
-        """Tell whether the user may read whatever key there is."""
+        """Tell whether the user may read every key."""
         return self.rights.reads_all_keys
 
     def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
@@ -91,9 +91,9 @@ class Users:
         self._accounts: dict[bytes, Account] = {}
         """Sorted by name."""
         self.salt = b""
-        """What the salts of all passwords are made of; drawn with the first user, never changed."""
+        """The seed of all password salts; chosen at random with the first user and never changed."""
         self.data = b""
-        """All of this as it stands in the state; empty while there has never been a user."""
+        """The serialized users and salt, as stored in the state; empty if there has never been a user."""
 
     def __len__(self) -> int:
         return len(self._accounts)
@@ -103,11 +103,12 @@ class Users:
         return (account.user for account in self._accounts.values())
 
     def get(self, name: bytes) -> Account | None:
-        """Return the user who has a name now."""
+        """Return the current user of this name, or None."""
         return self._accounts.get(name)
 
     def find(self, name: bytes, born: int) -> Account | None:
-        """Return the user of a command, None for `default`. A deleted user may do nothing."""
+        """Return the account that a command runs as; None for `default`. A deleted user has no
+        permissions."""
         if name == DEFAULT:
             return None
         account = self._accounts.get(name)
@@ -120,7 +121,7 @@ class Users:
         return asker is None or asker.refuse(argv) is None
 
     def dry_run(self, name: bytes, argv: list[bytes]) -> Reply:
-        """Say whether a user could run a command, in Redis' words."""
+        """Return the reply of ACL DRYRUN."""
         account = self._accounts.get(name)
         if account is None and name != DEFAULT:
             return ErrorReply(b"ERR User '%b' not found" % shown(name))
@@ -132,7 +133,7 @@ class Users:
         return OK if account is None else account.rights.explain(command, argv)
 
     def load(self, data: bytes) -> None:
-        """Replace everything by what `data` once was. Raises LocalFault when it can't be read."""
+        """Replace all users with the serialized `data`. Raises LocalFault if it is corrupt."""
         try:
             stored = _DECODER.decode(data) if data else _Stored(b"", [])
         except msgspec.MsgspecError as error:
@@ -143,9 +144,10 @@ class Users:
     def change(
         self, name: bytes, modifiers: Sequence[bytes], salt: bytes, index: int, level: int = NEWEST
     ) -> ErrorReply | None:
-        """Make a user, or change one, by all modifiers or by none; return why not.
+        """Create or change a user, applying all modifiers or none; return the error reply, if any.
 
-        `salt` is what the salts of the hashed passwords were made of; `level` is the feature level.
+        `salt` is the seed from which the salts of the password hashes were derived; `level` is the feature
+        level.
         """
         if name == DEFAULT:
             return DEFAULT_USER
@@ -180,16 +182,16 @@ class Users:
 
 
 def _encode(salt: bytes, accounts: dict[bytes, Account]) -> bytes:
-    # Without channels as members write it that know none.
+    # Omit an empty channel list, so that the bytes match those of members that don't know channels.
     users = [msgspec.structs.astuple(account.user) for account in accounts.values()]
     return _ENCODER.encode((salt, [user if user[-1] else user[:-1] for user in users]))
 
 
 class Draft:
-    """A user under change."""
+    """A mutable copy of a user, to which ACL SETUSER applies its modifiers."""
 
     def __init__(self, user: User, level: int = NEWEST) -> None:
-        """`level` is the feature level: rights are to what all members know."""
+        """`level` is the feature level: rules may only name commands that all members know."""
         self._level = level
         self._name, self._born = user.name, user.born
         self._on, self._nopass = user.on, user.nopass
@@ -197,12 +199,12 @@ class Draft:
         self._channels = [*user.channels]
 
     def user(self) -> User:
-        """Return what has come of it."""
+        """Return the modified user."""
         lists = tuple(self._passwords), tuple(self._rules), tuple(self._patterns), tuple(self._channels)
         return User(self._name, self._born, self._on, self._nopass, *lists)
 
     def modify(self, modifier: bytes) -> bytes | None:
-        """Do what one word of ACL SETUSER says, or return what is wrong with it, in Redis' words."""
+        """Apply one modifier of ACL SETUSER, or return Redis' message for what is wrong with it."""
         sign = modifier[:1]
         if sign in (b"+", b"-"):
             return self._command(sign, modifier[1:].lower())
@@ -252,7 +254,7 @@ class Draft:
             other = goes_with(name)
             hint = b"" if other is None else b"; the right to it goes with %b" % other
             return b"Unknown command or category name in ACL" + hint
-        # What was said of it before has no effect any more, nor what was said of its subcommands.
+        # The new rule overrides earlier ones for this command and its subcommands.
         self._rules = [
             rule for rule in self._rules if rule[1:] != name and not rule[1:].startswith(name + b"|")
         ]
@@ -267,7 +269,7 @@ class Draft:
         pattern = prefix + glob
         for place, kept in enumerate(self._patterns):
             if split_pattern(kept)[1] == glob:
-                # To read and to write the same keys is to do both, also by one command.
+                # %R~ and %W~ on the same glob merge into ~, which also allows a command that does both.
                 self._patterns[place] = kept if kept in (pattern, b"~" + glob) else b"~" + glob
                 return None
         if b"~*" in self._patterns:
@@ -286,7 +288,7 @@ class Draft:
 
     def _channel(self, glob: bytes) -> bytes | None:
         if self._level < TYPES or glob in self._channels:
-            return None  # members that know no channels take no notice
+            return None  # older members ignore channel rules
         if b"*" in self._channels:
             return (
                 b"Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not "
@@ -318,17 +320,17 @@ class Draft:
 
 
 def is_user_name(name: bytes) -> bool:
-    """Tell whether a user can be called so: names stand in lines between blanks."""
+    """Tell whether a user name is valid. It has no spaces, because ACL LIST separates fields with them."""
     return 0 < len(name) <= USER_NAME_BYTES_MAX and min(name) > 32 and max(name) < 127
 
 
 def is_void(modifier: bytes) -> bool:
-    """Tell whether a word of ACL SETUSER says nothing here: Redis has some in the lines of ACL LIST."""
+    """Tell whether a modifier is accepted and ignored, because it appears in Redis' ACL LIST output."""
     return modifier.lower() in _VOID
 
 
 def is_hash(text: bytes) -> bool:
-    """Tell whether this is a password in the form in which it is kept."""
+    """Tell whether `text` is a password hash in the stored format."""
     kind, _, rest = text.partition(b":")
     salt, colon, digest = rest[:32], rest[32:33], rest[33:]
     return len(text) == _HASH_BYTES and (kind, colon) == (b"scrypt", b":") and _HEX.issuperset(salt + digest)

@@ -1,4 +1,4 @@
-"""What a command waits for that has found nothing."""
+"""Which keys a blocked command waits for."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
 
 ANY_KIND: Final = -1
-"""Of what clients wait for that follow changes."""
+"""The `BlockedOn.kind` of CHANGES, which waits for a change to a key of any type."""
 _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
-"""What commands of a group find something in."""
+"""The type of collection that the blocking commands of each group read."""
 
 
 class BlockedOn:
-    """Some keys, and what must be there."""
+    """The keys on which a command is blocked, and the type of value that it waits for."""
 
     __slots__ = ("database", "keys", "kind", "needed", "once", "prefix")
 
@@ -27,17 +27,17 @@ class BlockedOn:
         places = [place for spec in command.specs if b"access" in spec.access for place in spec.places(argv)]
         self.keys = tuple(dict.fromkeys([argv[place] for place in places]))
         self.prefix = argv[-2] if command.name == b"CHANGES" else None
-        """For changes of all keys with it."""
+        """For CHANGES, the key prefix that it follows."""
         self.kind = _KINDS.get(command.group, ANY_KIND)
-        """Of the collections that it reads."""
+        """The type of collection that can unblock the command."""
         self.needed = command.kind is Kind.WRITE and self.kind == STREAM
-        """True when the command fails as soon as one is not there any more: XREADGROUP needs the group."""
+        """True if deleting a key makes the command fail: XREADGROUP needs its group."""
         self.once = False
-        """True when a session keeps the answer, whatever it is."""
+        """True inside a ONCE, whose session stores any reply, including a timeout."""
 
 
 def awaited_by(argv: Sequence[bytes], database: int) -> BlockedOn:
-    """Return what a command waits for; it may be inside of a ONCE, or asked for in a user's name."""
+    """Return what a command is blocked on, looking through ONCE and ACL.AS."""
     if argv[0] == RUN_AS:
         return awaited_by(argv[RUN_AS_ARGUMENTS:], int(argv[3]))
     command = lookup(argv[0])

@@ -1,8 +1,8 @@
-"""Running argument vectors against a keyspace: one, a batch with its local slots, a transaction.
+"""Executes commands against a keyspace: singly, as a batch with interleaved reads, or as a transaction.
 
-Whatever a payload of a known version holds, each command of it gets a reply, and a command that can't run
-changes nothing. An exception is a bug or a lack of memory: that of a read becomes an error reply here, that
-of a command in the log is left to the caller (rule S9).
+Every command in a payload of a known version gets a reply, and a command that can't run changes nothing. An
+exception means a bug or lack of memory. In a read it becomes an error reply here; in a logged command it is
+left to the caller (rule S9).
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.databases import DATABASES
 
 _Runner: TypeAlias = tuple[Handler, int, int]
-"""A handler with the least and the greatest number of words that it takes."""
+"""A handler with the minimum and maximum length of its argument vector."""
 
 _ONCE: Final = COMMANDS[b"ONCE"]
 _OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
@@ -66,17 +66,17 @@ _STATUS: Final = Status
 _TYPES: Final = TYPES
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
-"""Small enough for compiled code to compare it without making an object."""
+"""The maximum for a command without one; small enough for mypyc to compare it unboxed."""
 _HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
-"""How many words the header of a transaction has, without the keys that are watched."""
+"""The length of a transaction's header, without the watched keys."""
 _EXHAUSTED: Final = CHANGE_BYTES_MAX + 1
-"""Value of `Keyspace.spent` from the first command on that found the entry's budget used up."""
+"""The value of `Keyspace.spent` once a command has exceeded the entry's budget."""
 
 
 def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
-    """Return the ways to run commands, by their names in upper and in lower case.
+    """Return the runners of commands of the given kinds, by name in upper and lower case.
 
-    With `unlogged` those that must not be in the log are among them.
+    `unlogged` includes the commands that must not be in the log.
     """
     found: dict[bytes, _Runner] = {}
     for command in COMMANDS.values():
@@ -93,7 +93,7 @@ def _flags(name: bytes) -> tuple[bytes, ...]:
 
 
 def _of_nodes(handler: Handler) -> Handler:
-    """Let nodes alone run what they put into the log by themselves: no user has a right to it."""
+    """Restrict an internal command to entries that nodes propose themselves; for any user it is unknown."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
         return handler(space, argv) if space.asker is None else unknown_command(argv)
@@ -102,17 +102,17 @@ def _of_nodes(handler: Handler) -> Handler:
 
 
 LOGGED: Final = _runners(Kind.READ, Kind.WRITE, unlogged=False)
-"""What may run from the log."""
+"""The commands that may run from the log."""
 READS: Final = _runners(Kind.READ, unlogged=True)
-"""What may run between entries."""
+"""The commands that may run as reads, outside the log."""
 INSIDE: Final = {name: runner for name, runner in LOGGED.items() if b"no_multi" not in _flags(name)}
-"""What may run in a transaction and in a ONCE."""
+"""The commands that may run both in a transaction and in a ONCE."""
 _TRANSACTED: Final = {**INSIDE, b"SELECT": (select, 2, 2), b"select": (select, 2, 2)}
-"""What may run in a transaction. Outside of one the node that has the connection takes SELECT."""
+"""The commands that may run in a transaction. Outside of one, the connection handles SELECT."""
 for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
     _arity = COMMANDS[_name].arity
     _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
-# For scripts: clients can't queue these.
+# Only scripts reach these: clients can't queue them in a MULTI.
 
 for _name in INSIDE:
     if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
@@ -122,7 +122,8 @@ LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in 
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
-# In these two alone and not in the table, so no client can send them, in a transaction or a ONCE either.
+# The internal commands above are not in the command table, so no client can send them, even in a transaction
+# or a ONCE.
 
 
 def run_batch(
@@ -131,10 +132,10 @@ def run_batch(
     reads: Sequence[tuple[int, list[bytes]]],
     askers: Sequence[Caller] = (),
 ) -> list[Reply]:
-    """Run the commands of one entry, and between them the reads that ride along (rule P6).
+    """Run the commands of one entry, interleaved with this node's reads (rule P6).
 
-    Each transaction gives one reply. A read stands before the command whose position it names, or after the
-    transaction that this command is a part of.
+    Each transaction gives one reply. A read runs before the command at its position or, if that command is
+    part of a transaction, after the transaction.
     """
     space.spent = space.read_bytes = 0
     replies: list[Reply] = []
@@ -168,7 +169,7 @@ def _run_for(
     stop: int,
     replies: list[Reply],
 ) -> int:
-    """Run commands as `_run` does, each with the rights that its user has by now (rule S7)."""
+    """Run commands as `_run` does, each with its user's permissions at this point of the log (rule S7)."""
     for asker in askers:
         position = _run(space, commands, position, min(asker.start, stop), replies)
         end = min(asker.start + asker.count, stop)
@@ -180,7 +181,7 @@ def _run_for(
         space.asker, space.sessions.asker = account, b"" if account is None else asker.user
         while position < end:
             argv, space.position = commands[position], position
-            # Of a transaction each command is looked at when it runs, and how it ends is no command.
+            # A transaction's header is not a command; its commands are checked one by one as they run.
             checked = (
                 account is not None and not (argv and argv[0] in _HEADERS) and not _skips(space, position)
             )
@@ -199,7 +200,7 @@ def _run_for(
 
 
 def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
-    """Return the reply to a command, without what its session has kept since the user had more rights."""
+    """Withhold the stored reply of a repeated ONCE if its user has since lost the permission for it."""
     name = commands[0][0] if commands[0] else b""
     if name == ONCE_EXEC and isinstance(reply, list):
         return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
@@ -214,7 +215,7 @@ def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
 
 
 def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
-    """Run the commands from `position` to before `stop`; return where to go on."""
+    """Run the commands from `position` up to `stop`; return the position at which to continue."""
     stopwatch, skipping = space.observed.stopwatch, len(space.skips) > 0
     while position < stop:
         argv, space.position = commands[position], position
@@ -227,7 +228,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             except CommandFailed as refused:
                 reply = refused.refusal
             if reply is _OVER_BUDGET:
-                # What follows must not overtake a refused command, so it is refused too (rule S5).
+                # Later commands must not overtake a rejected one, so they are rejected too (rule S5).
                 space.spent = _EXHAUSTED
         elif argv and argv[0] in _HEADERS:
             count = _count(argv, len(commands) - position - 1)
@@ -252,7 +253,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
 
 
 def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run a command whose name is in mixed case, or refuse one that does not fit the table."""
+    """The slow path: run a command named in mixed case, or reject an unknown one or a wrong arity."""
     command = _fitting(argv)
     if isinstance(command, ErrorReply):
         return command
@@ -272,7 +273,7 @@ def _call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _fitting(argv: list[bytes]) -> Command | ErrorReply:
-    """Return the command of an argument vector, or the refusal when there is none or its arity is wrong."""
+    """Look up a command; return the error reply if it is unknown or its arity is wrong."""
     command = lookup(argv[0]) if argv else None
     if command is None:
         return unknown_command(argv)
@@ -288,10 +289,10 @@ def _skips(space: Keyspace, position: int) -> int:
 
 
 def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
-    """Refuse a command or a transaction as a verdict says; also return the position of its last command.
+    """Skip a command or transaction because of a verdict; return the error and its last position.
 
-    Its session notes the error, or another copy could run although the client was told that nothing was done
-    (rule S2). A second verdict means that even this has raised.
+    Its session stores the error, or a retry could run although the client was told that nothing was done
+    (rule S2). A second verdict means that even storing the error has raised.
     """
     argv, last = commands[position], position
     refusal = undone(space.index) if position in space.skips else skipped(space.index)
@@ -314,7 +315,7 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
 
 
 def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
-    """Answer a read that has raised. It has changed nothing and ran on this node alone."""
+    """Return the error reply for a read that has raised. It changed nothing and ran only on this node."""
     if isinstance(error, LocalFault):
         raise error
     space.recover()
@@ -323,7 +324,7 @@ def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
 
 
 def name_of(argv: list[bytes]) -> str:
-    """Return what the log calls a command: its name in the table, and never a client's own words."""
+    """Return a command's name for diagnostics. It comes from the table and never from client input."""
     word = argv[0] if argv else b""
     command = lookup(word)
     if word == RUN_AS or (command is _ONCE and len(argv) > ONCE_ARGUMENTS):
@@ -337,9 +338,9 @@ def name_of(argv: list[bytes]) -> str:
 
 
 def _count(header: list[bytes], available: int) -> int | None:
-    """Return how many commands a transaction's header announces, or None for nonsense.
+    """Return the number of commands in a transaction's header, or None if it is malformed.
 
-    Behind the count stand the keys that the client watches, each with its version when it did (rule S7).
+    The count is followed by the watched keys, each with its version at the time of WATCH (rule S7).
     """
     words = _HEADERS[header[0]]
     fits = len(header) >= words and (len(header) - words) % 2 == 0
@@ -350,13 +351,13 @@ def _count(header: list[bytes], available: int) -> int | None:
 def _run_transaction(
     space: Keyspace, commands: Sequence[list[bytes]], position: int, count: int | None
 ) -> Reply:
-    """Run the transaction whose header is at `position`. All its changes are made, or none.
+    """Run the transaction whose header is at `position`, atomically.
 
-    As in Redis, a command that fails does not stop the others. Refused as a whole, without any change, is one
-    that is malformed, whose answer would be too long, or that the entry has no room for (rule S5).
+    As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
+    change, if it is malformed, its reply would be too long, or it exceeds the entry's budget (rule S5).
     """
     if count is None:
-        return BAD_TRANSACTION  # together with everything behind it, since its end is unknown
+        return BAD_TRANSACTION  # the rest of the batch is skipped too, since the end is unknown
     if space.spent > CHANGE_BYTES_MAX:
         return OVER_BUDGET
     watched = commands[position][_HEADERS[commands[position][0]] :]
@@ -371,15 +372,15 @@ def _run_transaction(
 def _run_queued(
     space: Keyspace, inner: Keyspace, commands: Sequence[list[bytes]], start: int, stop: int
 ) -> Reply:
-    """Run the commands of a transaction that has begun, and commit it if it fits."""
+    """Run the commands of an open transaction, and commit it if it is within the limits."""
     replies: list[Reply] = []
     size, stopwatch = 0, space.observed.stopwatch
     for inner.position in range(start, stop):
         reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
         if isinstance(reply, Blocked):
-            reply = reply.otherwise  # nothing waits inside of a transaction
+            reply = reply.otherwise  # commands don't block inside a transaction
         if reply is OVER_BUDGET:
-            space.spent = _EXHAUSTED  # the work was done, though in vain
+            space.spent = _EXHAUSTED  # discarded work is charged too
             return TRANSACTION_TOO_LARGE
         size += _size(space, reply)
         if size > REPLY_BYTES_MAX:
@@ -412,10 +413,11 @@ def _run_transaction_once(
 
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
-    """Run one command of a transaction or of a ONCE, or refuse what must not stand there."""
+    """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
     runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
     if space.level < TYPES:
-        # Older members look at what is in a ONCE only here, so what they don't know may be in the log.
+        # Older members first check the command inside a ONCE here, so the log may hold one that they don't
+        # know.
         runners = INSIDE
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
@@ -452,7 +454,7 @@ def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
     """Tell whether commands run a script that may take long."""
     for argv in commands:
         if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
-            continue  # nearly always
+            continue  # the common case, which needs no lookup
         command = lookup(argv[0]) if argv else None
         if command is _ONCE and len(argv) > ONCE_ARGUMENTS:
             argv = argv[ONCE_ARGUMENTS:]
@@ -463,7 +465,7 @@ def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
 
 
 def refuse_once(argv: list[bytes]) -> ErrorReply | None:
-    """Return why a ONCE can't run a command whatever the state is, or None."""
+    """Return the error reply if a command can never run inside a ONCE, or None."""
     found = _find_inside(INSIDE, argv, NOT_ONCE)
     return found if isinstance(found, ErrorReply) else None
 
@@ -474,16 +476,16 @@ def _find_inside(
     command = _fitting(argv)
     if isinstance(command, ErrorReply):
         return command
-    # What one node alone knows must not get into the log (rule S4), and nothing nests.
+    # Node-local commands must stay out of the log (rule S4), and transactions and ONCE don't nest.
     runner = runners.get(command.name)
     return refusal if runner is None else runner[0]
 
 
 def _size(space: Keyspace, reply: Reply) -> int:
-    """Return what a reply counts for in an entry or a transaction (rule S5)."""
+    """Return the bytes that a reply is charged against the budget of its entry or transaction (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
-    if space.level < _TYPES:  # older members count no deeper
+    if space.level < _TYPES:  # older members don't count nested replies
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
         return 0
@@ -509,14 +511,15 @@ def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.AS name born database command [argument ...]: read with the rights of now (rule S7)."""
+    """ACL.AS name born database command [argument ...]: read with the user's current permissions (rule
+    S7)."""
     account = space.users.find(argv[1], int(argv[2]))
     command = argv[RUN_AS_ARGUMENTS:]
     refusal = None if account is None else account.refuse(command)
     if refusal is not None:
         return refusal
     space.select(int(argv[3]))
-    space.asker = account  # of a script each command is looked at when it runs
+    space.asker = account  # a script's commands are checked one by one as they run
     reply = run_read(space, command)
     space.asker = None
     space.select(0)
@@ -524,7 +527,7 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _drawing(handler: Handler) -> Handler:
-    """Let a read between entries draw something else each time."""
+    """Give each read outside the log a new random seed, so that repeated calls return different samples."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
         space.draws += 1
@@ -538,9 +541,9 @@ def _drawing(handler: Handler) -> Handler:
 
 
 def _without_uses(handler: Handler) -> Handler:
-    """Let OBJECT FREQ say why it has nothing to tell, as `redis-cli --hotkeys` expects.
+    """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
 
-    In the log it returns 0: a session may keep that, and members of other versions must keep the same.
+    In the log it returns 0, because a session may store the reply and all versions must store the same.
     """
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:

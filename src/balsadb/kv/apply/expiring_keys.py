@@ -1,4 +1,4 @@
-"""Removes the keys, and the fields of hashes, whose hints are due (rules S5, S6)."""
+"""Removes expired keys and hash fields, driven by the expiry index (rules S5, S6)."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from balsadb.kv.types.hashes import Hash, has_deadlines
 
 
 class ExpiringKeys:
-    """The keys as a part of the state that has deadlines."""
+    """Implements `active_expiry.Expiring` for keys and hash fields."""
 
     def __init__(self, store: CachedStore, space: Keyspace) -> None:
         self._store = store
         self._space = space
 
     def next_deadline_ms(self) -> int | None:
-        """Return the smallest deadline, or an earlier moment; None when no key has one."""
+        """Return a lower bound of the earliest expiry time; None if no key expires."""
         return self._store.deadlines.next_ms
 
     def expire(self, index: int, now_ms: int, limit: int) -> int:
-        """Look at up to `limit` hints that are due, and remove the keys that are; return how many hints.
+        """Process up to `limit` due entries of the expiry index, and return how many.
 
-        Hints and not keys are counted: a thousand looks are the work that an entry may do.
+        The limit counts index entries and not removed keys, because a stale entry costs a lookup too.
         """
         store = self._store
         next_ms = store.deadlines.next_ms
@@ -44,7 +44,7 @@ class ExpiringKeys:
         return len(due)
 
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
-        """Look at a record whose hint is due, in whatever database it is."""
+        """Check a record, in any database, whose expiry index entry is due."""
         space, cell = self._space, self._store.peek(name)
         database = space.databases.find(generation_of(name))
         if cell is not None and database is not None:
@@ -55,7 +55,7 @@ class ExpiringKeys:
             space.select(0)
 
     def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
-        """Remove a key if it is due, and tell whether it was. The hint of one that was put off moves."""
+        """Remove a key and return True if it has expired. If its TTL was extended, index it again."""
         space, own_ms = self._space, deadline_of(record)
         is_later = own_ms > deadline_ms and space.level >= TYPES
         if own_ms == deadline_ms or (is_later and own_ms <= now_ms):

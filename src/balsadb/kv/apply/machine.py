@@ -1,7 +1,7 @@
-"""The replicated state machine: entries in log order in, replies out.
+"""The replicated state machine: it applies entries in log order and returns replies.
 
-`apply_*` is a function of (state, entry) and of nothing else: no clock, no randomness, no setting of a node,
-no order of an unordered set (rule S4). Two machines that applied the same entries hold the same state.
+`apply_*` depends only on the state and the entry: no clock, randomness, node setting or set iteration order
+(rule S4). So two machines that applied the same entries hold the same state.
 """
 
 from __future__ import annotations
@@ -58,16 +58,16 @@ _READS: Final = READS  # an imported name is looked up each time, compiled or no
 _ROBUST: Final = ROBUST
 
 _END_OF_ENTRY: Final = 2**32
-"""A position behind every command of an entry."""
+"""A position after every command of an entry."""
 ALL_SERVED: Final = 2**62
-"""All clients that wait for a stream can read its new entries."""
+"""The capacity of a stream or change feed: a new entry serves every blocked client."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Memory for records that are also on disk. A node's own matter: no reply depends on it."""
+"""The default size of the record cache. It is local to a node: no reply depends on it."""
 
 
 @dataclass
 class Origin:
-    """How far the batches of one node have run (rule P2)."""
+    """The last batch applied from one node, for deduplication (rule P2)."""
 
     boot: int = 0
     """The newest boot of the node of which a batch ran."""
@@ -76,26 +76,26 @@ class Origin:
 
 
 class Outcome:
-    """What became of one payload."""
+    """The result of applying one batch."""
 
     __slots__ = ("boot", "node", "ran", "replies", "sequence")
 
     def __init__(self, node: int, boot: int, sequence: int, ran: bool, replies: list[Reply]) -> None:
         self.node = node
-        """Its origin; 0 when the payload was malformed."""
+        """The node that proposed the batch; 0 if the payload was malformed."""
         self.boot = boot
         self.sequence = sequence
         self.ran = ran
-        """False when it was skipped without effect: a duplicate, out of order, malformed, of a non-member."""
+        """False if the batch was skipped: a duplicate, out of order, malformed, or from a non-member."""
         self.replies = replies
-        """One for each command, transaction and local slot, in order; empty when it did not run."""
+        """One reply for each command, transaction and interleaved read; empty if the batch was skipped."""
 
 
 _MALFORMED: Final = Outcome(0, 0, 0, False, [])
 
 
 def load_sessions(base: Backend, bookkeeping: StateMetadata) -> Sessions:
-    """Read the sessions that a base and its bookkeeping hold; may run in a worker thread."""
+    """Load the sessions from a storage backend; safe to call in a worker thread."""
     by_user = bookkeeping.level >= TYPES
     return Sessions.load(base.sessions(), bookkeeping.log_time_ms, bookkeeping.term_time_ms, by_user)
 
@@ -106,7 +106,7 @@ def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[by
 
 
 def _plain(record: Record) -> tuple[object, ...]:
-    """Return a record as its digest is made."""
+    """Return a record in the form that the digest hashes."""
     return (record[0].encode(), *record[1:], True) if isinstance(record[0], Page) else record
 
 
@@ -121,33 +121,33 @@ class StateMachine:
         cache_bytes_max: int = CACHE_BYTES_MAX,
         presence: ExistenceFilter | None = None,
     ) -> None:
-        """Begin with what `base` and `bookkeeping` hold, or empty.
+        """Start from the state in `base` and `bookkeeping`, or empty.
 
-        `members` are the initial members of the cluster (rule P5); what the bookkeeping says of them wins.
-        `cache_bytes_max` and `presence`: see `CachedStore`.
+        `members` are the initial members of the cluster (rule P5); a stored membership overrides them. For
+        `cache_bytes_max` and `presence` see `CachedStore`.
         """
         self.applied_index = 0
         """Log index of the last entry applied; 0 before the first."""
         self.applied_term = 0
-        """Term of that entry."""
+        """Term of the last entry applied."""
         self.log_time_ms = 0
         """The database's clock: the greatest time stamp of any entry applied; never decreases."""
         self.origins: dict[int, Origin] = {}
-        """By node id; a node without a row has had no batch run."""
+        """The last batch applied from each node, by node id; absent if there was none."""
         self.members: frozenset[int] = frozenset(members)
         """Voters and learners of the configuration in force."""
         self.configuration = b""
-        """That configuration as its entry carried it; empty before the first MEMBERSHIP entry."""
+        """The payload of the latest MEMBERSHIP entry; empty before the first."""
         self.appliers = b""
-        """Who may apply entries, as the newest entry about that carried it (`replica.appliers`)."""
+        """The encoded list of who may apply entries, from the latest entry that had one
+        (`replica.appliers`)."""
         self.checksum = 0
-        """Of the effects of all entries since feature level 4 (rule S10)."""
+        """Running checksum of the effects of all entries since feature level 4 (rule S10)."""
         self._expiry_paused_ms = 0
         self._records_seen = 0
         self.alarms = 0
-        """Malformed payloads met. Not part of the state: it counts what this process saw."""
+        """The number of malformed payloads that this process has seen. Not replicated."""
         self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
-        """The keys."""
         self.sessions = Sessions()
         self._digests = Digests()
         self._space = Keyspace(self.store, self._digests, self.sessions)
@@ -155,30 +155,31 @@ class StateMachine:
             self.sessions,
             ExpiringKeys(self.store, self._space),
         )
-        """The parts of the state that have deadlines, in the order in which they remove what is due."""
+        """The parts of the state with expiry times, in the order in which they are expired."""
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
         self.users = Users()
-        """By whom clients are let in. A rollback does not take them back."""
+        """The users against which clients authenticate. A rollback does not revert them."""
         self._space.users = self._users = self.users
         self._history = self._space.history
         self._replayed_index = 0
-        """After a rollback: up to which entry the replay has users and a history of its own."""
+        """After a rollback, the index up to which the replay uses temporary users and a temporary change
+        feed."""
         self._written = self._bookkeeping()
-        """That of the state in the base."""
+        """The metadata of the last checkpoint written to the backend."""
         if bookkeeping is not None and base is not None:
             self.restore(base, bookkeeping)
 
     def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
-        """Replace all state by what a base and its bookkeeping hold.
+        """Replace all state with that in `base` and `bookkeeping`.
 
-        `sessions` are those of the base (`load_sessions`), if the caller has read them before.
+        Pass `sessions` if they were already read with `load_sessions`.
         """
         self._use_own()
         self._load(base, bookkeeping, sessions)
 
     def roll_back(self) -> None:
-        """Go back to the newest written checkpoint, after `EntryFailed`. No other may be waiting."""
+        """Revert to the last written checkpoint after `EntryFailed`. No checkpoint may be in flight."""
         self._replayed_index = max(self._replayed_index, self.applied_index)
         self._space.users = self._users = Users()
         self._space.history = ChangeFeed()
@@ -223,14 +224,13 @@ class StateMachine:
         self._pass_time()
 
     def freeze(self) -> Checkpoint:
-        """Take what changed since the newest checkpoint, and all the rest of the state, into a checkpoint
-        (rule C2)."""
+        """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
         checkpoint = self.store.freeze(self._bookkeeping())
         checkpoint.sessions = self.sessions.freeze()
         return checkpoint
 
     def written(self, checkpoint: Checkpoint) -> None:
-        """Note that the base has the oldest checkpoint."""
+        """Record that the oldest checkpoint in flight has been written to the backend."""
         self.store.written(checkpoint)
         self._written = checkpoint.bookkeeping
 
@@ -278,17 +278,17 @@ class StateMachine:
 
     @property
     def level(self) -> int:
-        """What all members know, as far as they have agreed on it (`kv.protocol.features`)."""
+        """The feature level on which the members have agreed (`kv.protocol.features`)."""
         return self._space.level
 
     @property
     def events(self) -> int:
-        """Classes of events that clients want to hear of (`kv.protocol.event_classes`)."""
+        """The enabled classes of keyspace events (`kv.protocol.event_classes`)."""
         return self._space.classes
 
     @property
     def ahead_ms(self) -> int:
-        """How far log time is ahead of the true time, or, when negative, behind it."""
+        """How far log time is ahead of real time; negative if it lags."""
         return self._space.ahead_ms
 
     def __len__(self) -> int:
@@ -297,18 +297,18 @@ class StateMachine:
 
     @property
     def keys_about(self) -> int:
-        """The same without a look at the disk (`CachedStore.keys_about`)."""
+        """An estimate of the number of keys that needs no disk read (`CachedStore.keys_about`)."""
         return self.store.keys_about - sum(self._space.databases.pages)
 
     @property
     def keys_by_database(self) -> tuple[int, ...]:
-        """The same for each database."""
+        """The estimated number of keys in each database."""
         records, databases = self.store.keys_about, self._space.databases
         return tuple([databases.size(database, records) for database in range(DATABASES)])
 
     @property
     def keys_by_type(self) -> dict[str, int]:
-        """The same for each type."""
+        """The estimated number of keys of each type."""
         return self._space.databases.by_type(self.store.keys_about)
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
@@ -330,11 +330,11 @@ class StateMachine:
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """Changes with each command of the log, and with each record that one of them takes long to read."""
+        """A value that changes with each command applied and each record read, to tell slow from stuck."""
         return self.applied_index, self._space.position, self._records_seen + self.store.base_reads
 
     def count_types(self) -> list[Share]:
-        """Count keys, elements and bytes by database and type, by a look at every record."""
+        """Count keys, elements and bytes by database and type, with a full scan."""
         return count_types(self._all_records(), self._space.databases)
 
     # ----------------------------------------------------------------- entries
@@ -349,14 +349,14 @@ class StateMachine:
         batch: Batch | None = None,
         skips: tuple[int, ...] = (),
     ) -> Outcome:
-        """Apply a COMMANDS entry, whatever its payload holds. The payload's origin gives the decoded `batch`,
-        too.
+        """Apply a COMMANDS entry, even a malformed one. The proposing node passes the decoded `batch` too.
 
-        `reads` are local slots (rule P6): (position in the flat batch, argument vector), ascending. They run
-        right before the command at their position, or at the end, and change nothing; so they may differ
-        between replicas. `skips` are the positions that verdicts have said to skip (rule S9).
+        `reads` are this node's interleaved reads (rule P6), as (position in the batch, argument vector) in
+        ascending order. Each runs right before the command at its position, or at the end. They change
+        nothing, so they may differ between replicas. `skips` are the positions that verdicts say to skip
+        (rule S9).
 
-        Raises UnknownFormat when this version can't read the payload, and EntryFailed.
+        Raises UnknownFormat if this version can't decode the payload, and EntryFailed if a command raises.
         """
         batch = batch or decode_batch(payload)
         self._advance(index, term, time_ms, skips)
@@ -381,7 +381,7 @@ class StateMachine:
         return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
 
     def _name_at(self, commands: list[list[bytes]], position: int) -> str:
-        """Name the command that has raised; of a transaction, the one in it."""
+        """Return the name of the command that has raised, looking inside a transaction."""
         name = name_of(commands[position]) if position < len(commands) else "unknown"
         inner = self._space.inner_position
         if name == "EXEC" and position < inner < len(commands):
@@ -389,18 +389,18 @@ class StateMachine:
         return name
 
     def _failed(self, error: Exception, position: int, command: str) -> Exception:
-        """Return what to raise for an exception in the entry under way, which does not count as applied."""
+        """Mark the current entry as not applied, and return the exception to raise for it."""
         if isinstance(error, LocalFault):
             raise error
         self.applied_index -= 1
         return EntryFailed(Fault(self.applied_index + 1, position, command, error))
 
     def _end(self, ran: bool) -> None:
-        """End an entry: add its effects to the checksum, and make the digest that it has asked for."""
+        """Finish an entry: add its effects to the checksum, and compute a digest if it asked for one."""
         space, sessions = self._space, self.sessions
         try:
             if space.level >= _ROBUST:
-                # Of the small parts of the state their sizes have to do.
+                # Sessions, scripts and users enter the checksum only by their sizes.
                 programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
                 space.effects.append(
                     (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
@@ -416,11 +416,11 @@ class StateMachine:
 
     @property
     def spent(self) -> int:
-        """Bytes that the newest COMMANDS entry has written, and that its commands and reads have answered."""
+        """Bytes of writes and replies of the last COMMANDS entry, including its interleaved reads."""
         return self._space.spent + self._space.read_bytes
 
     def take_steps(self) -> int:
-        """Return what scripts have taken since this was called last."""
+        """Return the steps that scripts have run since the last call."""
         scripts = self._space.scripts
         steps, scripts.steps = scripts.steps, 0
         return steps
@@ -444,8 +444,7 @@ class StateMachine:
         batch: Batch | None = None,
         needs: Needs | None = None,
     ) -> list[bytes]:
-        """Return the keys that a COMMANDS payload and its local slots look at and that are not in memory, and
-        add them to `needs`."""
+        """Return the uncached records that a payload and its interleaved reads need; add them to `needs`."""
         batch = batch or decode_batch(payload)
         found: list[bytes] = []
         done = 0
@@ -458,31 +457,30 @@ class StateMachine:
         return found + self.cold_keys_of([argv for _, argv in reads], needs)
 
     def cold_keys_of(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
-        """Return the keys that reads look at and that are not in memory, and add them to `needs`."""
+        """Return the uncached records that reads need, and add them to `needs`."""
         return cold_names(self._space, commands, 0, needs)
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When the next thing is due by log time, or a moment before that; None for never (rule S6)."""
+        """A lower bound of the next expiry time, in log time; None if nothing expires (rule S6)."""
         deadline_ms = active_expiry.next_deadline_ms(self._expiring)
         return None if deadline_ms is None else max(deadline_ms, self._expiry_paused_ms)
 
     def cold_deadlines(self, time_ms: int) -> bytes | None:
-        """Return from where on hints must be read from the disk before an entry of a time may run.
+        """Return from where to load the expiry index before an entry with `time_ms` can be applied.
 
-        None: all are in memory that it needs (rule R5).
+        None if the part that the entry needs is in memory (rule R5).
         """
         return self.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
 
     def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
-        """Return from where on how many keys reads look at one after the other, if not all are in memory."""
+        """Return the key ranges, as start and count, that scans need prefetched; none if all is cached."""
         if self.store.complete:
             return []
         return [found for argv in commands if (found := place(argv, self._space)) is not None]
 
     def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
-        """Return the keys that the next `entries` entries up to a time look at as due, and that are not in
-        memory."""
+        """Return the uncached keys that the next `entries` entries will check for expiry, up to `time_ms`."""
         store = self.store
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > time_ms:
@@ -492,11 +490,11 @@ class StateMachine:
 
     @property
     def observed(self) -> SideEffects:
-        """What this node's clients want to know of the entries."""
+        """What applying entries has produced for this node's clients, such as messages and changed keys."""
         return self._space.observed
 
     def names_of(self, awaited: BlockedOn) -> list[bytes]:
-        """Return the names of the records for which a command waits."""
+        """Return the names of the records on which a command is blocked."""
         self._space.select(awaited.database)
         names = [self._space.name(key) for key in awaited.keys]
         if awaited.prefix is not None:
@@ -505,13 +503,12 @@ class StateMachine:
         return names
 
     def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
-        """Tell whether a record was changed behind a command of the log."""
+        """Tell whether a record has changed after the command at `revision`."""
         cell = None if is_followed(name) else self.store.peek(name)
         return cell is not None and (cell.index, cell.position) > revision
 
     def offer(self, name: bytes) -> tuple[int, int]:
-        """Return what kind of collection a record is, and how many commands that wait for such a one it can
-        serve; 0 for no collection."""
+        """Return a record's collection type and how many blocked commands it can serve; zeros otherwise."""
         if is_followed(name):
             return ANY_KIND, ALL_SERVED
         record = self.store.get(name)
@@ -521,11 +518,11 @@ class StateMachine:
         return kind, record[0].count if kind in (LIST, SORTED_SET) else ALL_SERVED
 
     def has_followed(self, index: int) -> bool:
-        """Tell whether `keep_changes` has returned all changes behind an index."""
+        """Tell whether `keep_changes` has returned all changes after `index`."""
         return index >= self._space.history.began
 
     def keep_changes(self) -> list[Change]:
-        """Keep what the newest entry has changed for clients that follow changes, and return it."""
+        """Add the changes of the last entry to the change feed, and return them."""
         return self._space.history.add(self.applied_index, self.observed, self.store)
 
     def apply_empty(
@@ -564,15 +561,15 @@ class StateMachine:
         expires = len(skips) == 0 or EXPIRY not in skips
         try:
             if expires and term > self.applied_term:
-                # A new term gives sessions more time (rule S6), but none whose time was over: clients were
-                # told.
+                # A new term extends sessions (rule S6), but not those that have expired: their clients were
+                # told so.
                 self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
             self.sessions.clock(self.log_time_ms, term > self.applied_term)
             self.applied_term = term
             self._space.index, self._space.position = index, 0
-            # The one place where time removes anything: before the entry's own commands, whatever its kind.
+            # The only place where expiry removes anything: before the commands of an entry of any kind.
             if not expires:
                 self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self._expiry_paused_ms:
@@ -587,7 +584,7 @@ class StateMachine:
         self._space.pass_time(self.log_time_ms, next_ms is not None and next_ms <= self.log_time_ms)
 
     def _admit(self, batch: Batch) -> bool:
-        """Note a batch and tell whether to run it: in its origin's order, each once (rule P2)."""
+        """Record a batch and tell whether to run it: each runs once, in its origin's order (rule P2)."""
         if batch.node not in self.members:
             return False  # rule P5
         origin = self.origins.get(batch.node)
@@ -604,9 +601,9 @@ class StateMachine:
     # ------------------------------------------------------------------- reads
 
     def tell_time(self, clock_ms: int) -> None:
-        """Let the reads that follow subtract the leader's clock from deadlines (rule S6).
+        """Set the leader's clock, from which later reads compute a remaining TTL (rule S6).
 
-        It decides nothing but what TTL answers: a key is there or not by log time alone.
+        It affects only such replies: whether a key exists depends on log time alone.
         """
         self._space.now_ms = max(clock_ms, self.log_time_ms)
 
@@ -623,7 +620,7 @@ class StateMachine:
             return read_failed(self._space, argv, error)
 
     def read_transaction(self, commands: Sequence[list[bytes]]) -> Reply:
-        """Answer an EXEC of reads alone."""
+        """Answer a read-only transaction."""
         return run_read_transaction(self._space, commands)
 
     def digest(self) -> bytes:
@@ -640,7 +637,7 @@ class StateMachine:
             self.sessions.term_ms,
             len(self.sessions),
         )
-        if self._users.data:  # without any, the digest is what nodes say that know of none
+        if self._users.data:  # without users, the digest matches that of versions that have no ACL
             header = (*header, self._users.data)
         if self.level:
             databases = self._space.databases

@@ -1,8 +1,7 @@
-"""What a user may do, in the words of Redis' ACL: commands by name and category, keys by patterns.
+"""A user's permissions, as in Redis' ACL: commands by name and category, keys and channels by pattern.
 
-A right is decided of a command as it stands: its name in the table, and the keys among its words. What the
-table does not know, or finds too short or too long, is not refused here, because it is refused anyway and
-never runs.
+A check uses only the command's name and its key arguments. An unknown command or one with a wrong arity
+passes, because it is rejected later and never runs.
 """
 
 from __future__ import annotations
@@ -22,21 +21,21 @@ CATEGORIES: Final = tuple(
     b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
     b"slow blocking dangerous connection transaction scripting".split()
 )
-"""As Redis 7 has them and in its order, so that its rules can be taken over; some are empty here."""
+"""The ACL categories of Redis 7, in its order, so that its rules can be imported. Some are empty here."""
 BACKUP: Final = b"RAFT|BACKUP"
-"""Stands for a backup over HTTP, which is asked for as if it were RAFT BACKUP."""
+"""The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""
 
 READ: Final = 1
 WRITE: Final = 2
 _USES: Final = {b"access": READ, b"update": WRITE, b"insert": WRITE, b"delete": WRITE}
 _READING_OPTIONS: Final = frozenset({b"GET", b"IFEQ"})
-"""With one of these SET tells something of the old value."""
+"""The options with which SET reveals something about the old value."""
 
 _CHANNELS: Final = {
     **dict.fromkeys((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"), None),
     **dict.fromkeys((b"PUBLISH", b"SPUBLISH"), 2),
 }
-"""Commands that name channels, with the place behind the last one; None for the end."""
+"""The commands that name channels, with the index after the last channel; None means all arguments."""
 
 _MEANT: Final = {
     b"RAFT.DIGEST": b"RAFT|DIGEST",
@@ -61,8 +60,9 @@ _MEANT: Final = {
     b"MEMORY|DOCTOR": b"MEMORY|HELP",
     b"MEMORY|STATS": b"MEMORY|HELP",
 }
-"""What a client wrote where a node put an internal command for it; and for a command that not all members
-know, another one of the same categories that tells or does as much."""
+"""The permission that applies to a command without one of its own. An internal command uses that of the
+client command it implements. One that older members don't know uses that of an equally powerful command in
+the same categories."""
 
 
 def _categories() -> dict[bytes, frozenset[bytes]]:
@@ -77,7 +77,7 @@ def _categories() -> dict[bytes, frozenset[bytes]]:
 
 
 NAMES: Final = _categories()
-"""The categories of everything that a right can be about; a subcommand is called `CONFIG|GET`."""
+"""The categories of each command that a rule can name; a subcommand is written `CONFIG|GET`."""
 
 
 BEFORE_TYPES: Final = frozenset(
@@ -101,7 +101,7 @@ SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 
 
 def is_known(rule: bytes, level: int) -> bool:
-    """Tell whether members that have agreed on a feature level know what a rule is about."""
+    """Tell whether all members at a feature level know the command or category that a rule names."""
     if rule[:1] == b"@":
         return rule[1:] in CATEGORIES
     names = commands_of(rule)
@@ -109,7 +109,7 @@ def is_known(rule: bytes, level: int) -> bool:
 
 
 def commands_of(rule: bytes) -> frozenset[bytes]:
-    """Return what a rule without its sign is about: `@read`, `get`, `config|get`. Nothing: it is unknown."""
+    """Return the commands that `@read`, `get` or `config|get` covers; empty if the name is unknown."""
     if rule[:1] == b"@":
         category = rule[1:]
         return frozenset(name for name, categories in NAMES.items() if category in categories)
@@ -118,7 +118,7 @@ def commands_of(rule: bytes) -> frozenset[bytes]:
 
 
 def name_of(command: Command, argv: Sequence[bytes]) -> bytes | None:
-    """Return under which name a right to a command is given; None for a subcommand that is not there."""
+    """Return the name of the permission that a call needs; None for an unknown subcommand."""
     if not command.subcommands or len(argv) < 2:
         return command.name
     name = command.name + b"|" + argv[1][: NAME_BYTES_MAX + 1].upper()
@@ -127,14 +127,13 @@ def name_of(command: Command, argv: Sequence[bytes]) -> bytes | None:
 
 
 def goes_with(name: bytes) -> bytes | None:
-    """Return the name of the right that a command goes with whose own name is none; None when it is one, or
-    nothing at all."""
+    """Return the permission that a command uses in place of its own; None if it has one or is unknown."""
     meant = None if b"." in name else _MEANT.get(name.upper())
     return None if meant is None else meant.lower()
 
 
 class Permissions:
-    """Of one user."""
+    """The compiled permissions of one user."""
 
     __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user")
 
@@ -170,7 +169,7 @@ class Permissions:
         if name not in self._allowed:
             return no_permission(self._user, name)
         if name == BACKUP and not self._all_keys:
-            return NO_KEY_PERMISSION  # it holds all of them
+            return NO_KEY_PERMISSION  # a backup contains every key
         if command is None:
             return None
         if command.specs and not self._all_keys and self.find_closed_key(command, argv) is not None:
@@ -180,7 +179,7 @@ class Permissions:
         return None
 
     def explain(self, command: Command, argv: Sequence[bytes]) -> Reply:
-        """Return OK, or what the user lacks for a command that fits the table, as ACL DRYRUN says it."""
+        """Return the reply of ACL DRYRUN for a valid call: OK, or the permission that is missing."""
         refusal = self.refuse(argv)
         if refusal is None:
             return OK
@@ -194,16 +193,16 @@ class Permissions:
 
     @property
     def reads_all_keys(self) -> bool:
-        """Tell whether the user may read whatever key there is."""
+        """Tell whether the user may read every key."""
         return any(uses & READ and pattern == b"*" for uses, pattern in self._split)
 
     def find_closed_key(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
-        """Return the first key of a command that the user may not use as the command does, or None."""
+        """Return the first key for which the user lacks the access that the command needs, or None."""
         for spec in command.specs:
             if b"not_key" in spec.access:
                 continue
             if not spec.first and not spec.keyword:
-                continue  # which keys these are follows from data: the command itself asks `reads_all_keys`
+                continue  # these keys depend on data, so the handler checks `reads_all_keys`
             uses = _uses(spec.access)
             if command.name == b"SET" and _READING_OPTIONS.isdisjoint(map(bytes.upper, argv[3:])):
                 uses = WRITE
@@ -219,7 +218,7 @@ class Permissions:
         if b"*" in self._channels:
             return None
         for name in argv[1 : _CHANNELS[command.name]]:
-            literally = command.name == b"PSUBSCRIBE"  # a pattern may stand for other channels
+            literally = command.name == b"PSUBSCRIBE"  # a pattern could match forbidden channels
             if name in self._channels if literally else any(g.matches(name) for g in self._channels.values()):
                 continue
             return name
@@ -230,7 +229,7 @@ class Permissions:
 
 
 def _uses(access: Iterable[bytes]) -> int:
-    """Return whether a key is read or written; neither when a command only asks whether it is there."""
+    """Return the READ and WRITE bits for key flags; neither if a command only tests existence."""
     uses = 0
     for name in access:
         uses |= _USES.get(name, 0)
@@ -238,7 +237,7 @@ def _uses(access: Iterable[bytes]) -> int:
 
 
 def split_pattern(pattern: bytes) -> tuple[int, bytes]:
-    """Return what a pattern as it is kept allows, and its glob."""
+    """Split a stored key pattern into its READ and WRITE bits and its glob."""
     if pattern.startswith(b"~"):
         return READ | WRITE, pattern[1:]
     return (READ if pattern[1:2] == b"R" else WRITE), pattern[3:]

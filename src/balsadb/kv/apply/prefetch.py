@@ -1,11 +1,11 @@
-"""Which records a command looks at, so that they can be in memory before it runs (rule R5).
+"""Finds the records that a command will read, so that they can be cached before it runs (rule R5).
 
-Of most commands the words say it: the keys. What lies below a collection's root only the pages themselves can
-tell. For the most common commands `paths` says which they are. Any other one is tried against what is in
-memory, on an overlay that is thrown away; the page at which it fails is read, and it is tried again, once for
-each level of the tree at most.
+The key arguments name the top-level records. Which pages below a collection's root are needed depends on the
+pages themselves. The most common commands declare how to find them. Any other command is tried against the
+cache, on an overlay that is discarded; the page that it misses is loaded and it is tried again, at most once
+for each level of the tree.
 
-Many commands need no more of a key than its header (`kv.store.headers`), however long its value is.
+Many commands need only a key's header (`kv.store.headers`), however long its value is.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from balsadb.kv.store.pages import Collection
 
 
 class Need(IntEnum):
-    """How much of a record is needed; of two commands the greater need counts."""
+    """How much of a record is needed. If two commands need it, the greater need wins."""
 
     HEADER = 0
     UNKNOWN = 1
-    """A script names the key. Its value is read while there is room, and beyond that its header."""
+    """For a script's key: the value is loaded if the prefetch budget allows, otherwise only the header."""
     VALUE = 2
 
 
 Needs: TypeAlias = dict[bytes, Need]
-"""By the names of records, in the order in which they are needed."""
+"""The need for each record, by name, in the order of use."""
 
 _HEADER: Final = Need.HEADER
 _UNKNOWN: Final = Need.UNKNOWN
@@ -72,7 +72,7 @@ def _inner(argv: Sequence[bytes]) -> Sequence[bytes]:
 
 
 def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
-    """Return the keys whose records the command needs. With `blind` some are overwritten without a look."""
+    """Return the keys whose records a command needs. With `blind`, omit those that it only overwrites."""
     if not argv:
         return ()
     if argv[0] == EXEC:
@@ -96,7 +96,7 @@ def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
 
 
 def _need(argv: Sequence[bytes]) -> Need:
-    """Return how much a command that has keys needs of them."""
+    """Return how much of its keys' records a command needs."""
     command = _LOOKING.get(argv[0]) or lookup(_inner(argv)[0])
     if argv[0] in (EXEC, ONCE_EXEC) or command is None or command.name in _WITHOUT_VALUES:
         return _HEADER
@@ -108,9 +108,9 @@ def _need(argv: Sequence[bytes]) -> Need:
 def cold_names(
     space: Keyspace, commands: Iterable[Sequence[bytes]], database: int = 0, needs: Needs | None = None
 ) -> list[bytes]:
-    """Return names of records that commands look at and that are not in memory; one may come twice.
+    """Return the names of the uncached records that commands need, possibly with duplicates.
 
-    They are added to `needs`, too.
+    They are added to `needs` too.
     """
     found: list[bytes] = []
     if space.store.complete:
@@ -121,7 +121,7 @@ def cold_names(
         except LocalFault:
             raise
         except Exception:
-            continue  # if it raises again when it runs, it is dealt with there (rule S9)
+            continue  # an exception is handled when the command really runs (rule S9)
         found += missing
         if needs is not None:
             for name in missing:
@@ -148,7 +148,7 @@ def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tup
 
 
 def _missing_pages(space: Keyspace, names: list[bytes], argv: Sequence[bytes]) -> list[bytes]:
-    """Return the next pages that a command needs below the collections of its keys, which are in memory."""
+    """Return the next uncached pages that a command needs, given that its keys' records are cached."""
     for name in names:
         value = space.store.known(name)
         if isinstance(value, Collection) and value.pages:
@@ -170,7 +170,7 @@ class _Missing(Exception):
 
 
 class _Resident(OverlayStore):
-    """Changes that are thrown away, in front of the records in memory alone."""
+    """A throwaway overlay that raises `_Missing` instead of reading from disk."""
 
     def __init__(self, store: CachedStore) -> None:
         super().__init__(store)
@@ -188,14 +188,14 @@ class _Resident(OverlayStore):
 
 
 def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
-    """Try a command; return the name of the first record that it lacks, or None."""
+    """Do a dry run of a command; return the name of the first uncached record that it reads, or None."""
     command = lookup(argv[0]) if argv else None
     if command is None or command.handler is None or not command.check_arity(len(argv)):
         return None
     if b"no_multi" in command.flags:
-        return None  # such as a ONCE in a ONCE: no overlay takes what it does to sessions (rule S4)
+        return None  # such as a nested ONCE: its changes to sessions would bypass the overlay (rule S4)
     inner = space.within(_Resident(space.store))
-    if command.group == b"scripting":  # what is tried out here may not run in its entry (rule S4)
+    if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.scripts = space.scripts.for_trial()
     try:
         command.handler(inner, list(argv))

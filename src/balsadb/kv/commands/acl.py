@@ -1,7 +1,8 @@
-"""ACL: users and their rights. `kv.apply.acl` says what holds.
+"""ACL: users and their permissions. `kv.apply.acl` states the invariants.
 
-The front answers the subcommands that need no state, and puts internal commands for the others. Clients can't
-send those: they are in no table. `ACL.SETUSER` holds hashes where the client wrote passwords.
+The frontend answers the subcommands that need no replicated state and translates the others into internal
+commands. Those are not in the command table, so clients can't send them. `ACL.SETUSER` carries hashes in
+place of the client's passwords.
 """
 
 from __future__ import annotations
@@ -22,9 +23,7 @@ def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     refusal = space.users.change(name, argv[3:], argv[1], space.index, space.level)
     account = space.users.get(name)
     if account is not None and account.user.born == space.index:
-        space.sessions.end_former(
-            name, space.index
-        )  # they may be of a time when sessions outlived their users
+        space.sessions.end_former(name, space.index)  # left from when sessions outlived their users
     return refusal or OK
 
 
@@ -38,7 +37,7 @@ def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.GETUSER name [nopass]: the last word tells that `default` needs no password on this node."""
+    """ACL.GETUSER name [nopass]. The last argument means that `default` needs no password on this node."""
     if argv[1] == b"default":
         return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")
     account = space.users.get(argv[1])
@@ -54,12 +53,12 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _patterns(user: User) -> list[bytes]:
-    """Return a user's key patterns as words that ACL SETUSER takes, in this order too."""
+    """Return a user's key patterns as ACL SETUSER rules, in an order that it accepts."""
     return [b"~*"] if b"~*" in user.patterns else [write_pattern(pattern) for pattern in user.patterns]
 
 
 def _channels(user: User) -> list[bytes]:
-    """Return a user's channels as words that ACL SETUSER takes."""
+    """Return a user's channel patterns as ACL SETUSER rules."""
     return [b"&" + write_pattern(pattern) for pattern in user.channels]
 
 
@@ -79,7 +78,7 @@ def _describe(
 
 
 def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.LIST [nopass]: a line for each user, whose words ACL SETUSER takes."""
+    """ACL.LIST [nopass]: one line for each user, made of ACL SETUSER rules."""
     lines: dict[bytes, bytes] = {
         b"default": b" ".join([b"user default on", *argv[1:], b"~* &* +@all"]),
     }
@@ -105,14 +104,14 @@ WRITES: Final[dict[bytes, tuple[Handler, int]]] = {
     b"ACL.SETUSER": (set_user, 3),
     b"ACL.DELUSER": (delete_users, 2),
 }
-"""What a node may put into the log for an ACL command, each with the least number of its words."""
+"""The internal ACL commands that go through the log, each with its minimum number of arguments."""
 READS: Final[dict[bytes, tuple[Handler, int]]] = {
     b"ACL.GETUSER": (get_user, 2),
     b"ACL.LIST": (list_users, 1),
     b"ACL.USERS": (user_names, 1),
     b"ACL.DRYRUN": (dry_run, 3),
 }
-"""The same for reads."""
+"""The internal ACL commands that only read, each with its minimum number of arguments."""
 
 _ADMIN: Final = b"admin noscript loading stale"
 _OWN: Final = b"noscript loading stale"

@@ -1,4 +1,4 @@
-"""What commands read out of their words. Whatever does not fit raises `CommandFailed`."""
+"""Parsing and validation of command arguments. Invalid input raises `CommandFailed`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NOT_POSITIVE: Final = ErrorReply(b"ERR value is out of range, must be positive")
 
 
 def take_integer(word: bytes, otherwise: ErrorReply = NOT_AN_INTEGER) -> int:
-    """Return a 64-bit integer."""
+    """Parse a signed 64-bit integer."""
     value = integer(word)
     if value is None:
         raise CommandFailed(otherwise)
@@ -31,7 +31,7 @@ def take_integer(word: bytes, otherwise: ErrorReply = NOT_AN_INTEGER) -> int:
 
 
 def take_negatable(word: bytes) -> int:
-    """Return a 64-bit integer whose negative is one, too."""
+    """Parse a 64-bit integer that can be negated without overflow."""
     value = take_integer(word)
     if value == INTEGER_MIN:
         raise CommandFailed(_NOT_NEGATABLE)
@@ -39,7 +39,7 @@ def take_negatable(word: bytes) -> int:
 
 
 def take_count(word: bytes, otherwise: ErrorReply = NOT_POSITIVE) -> int:
-    """Return an integer that is not negative."""
+    """Parse a non-negative integer."""
     value = take_integer(word, otherwise)
     if value < 0:
         raise CommandFailed(otherwise)
@@ -47,7 +47,7 @@ def take_count(word: bytes, otherwise: ErrorReply = NOT_POSITIVE) -> int:
 
 
 def take_score(word: bytes, otherwise: ErrorReply = NOT_A_FLOAT) -> float:
-    """Return a floating-point number."""
+    """Parse a floating-point number."""
     value = parse_score(word)
     if value is None:
         raise CommandFailed(otherwise)
@@ -55,33 +55,33 @@ def take_score(word: bytes, otherwise: ErrorReply = NOT_A_FLOAT) -> float:
 
 
 def check_pairs(argv: list[bytes], before: int) -> None:
-    """Refuse words behind the first ones that are no pairs."""
+    """Raise the arity error unless the arguments after the first `before` come in pairs."""
     if (len(argv) - before) % 2:
         raise CommandFailed(wrong_arity(argv[0]))
 
 
 def check_lookups(count: int, command: bytes) -> None:
-    """Refuse to look elements up in other keys more often than one command may."""
+    """Raise if a command needs more lookups in other keys than `LOOKUPS_MAX`."""
     if count > LOOKUPS_MAX:
         text = b"ERR %b would have to look up more than %d elements; use fewer keys" % (command, LOOKUPS_MAX)
         raise CommandFailed(ErrorReply(text))
 
 
 def check_reply(size: int) -> None:
-    """Refuse to gather more bytes than a reply may hold."""
+    """Raise if a reply of `size` bytes exceeds the limit."""
     if size > REPLY_BYTES_MAX:
         raise CommandFailed(REPLY_TOO_LONG)
 
 
 def slice_bounds(start: int, stop: int, count: int) -> tuple[int, int]:
-    """Return first position and length of a range whose ends both count, negative ones from the end."""
+    """Convert an inclusive range, whose negative indexes count from the end, to start and length."""
     start = max(0, start + count if start < 0 else start)
     stop = min(count - 1, stop + count if stop < 0 else stop)
     return start, max(0, stop + 1 - start)
 
 
 def take_timeout(word: bytes) -> int:
-    """Return how many milliseconds a command may wait, from a time in seconds; 0 for ever."""
+    """Parse a blocking timeout in seconds and return it in milliseconds; 0 means forever."""
     seconds = parse_score(word)
     if seconds is None:
         raise CommandFailed(_BAD_TIMEOUT)
@@ -93,7 +93,7 @@ def take_timeout(word: bytes) -> int:
 
 
 def take_timeout_ms(word: bytes) -> int:
-    """Return how many milliseconds a command may wait, from a time in milliseconds; 0 for ever."""
+    """Parse a blocking timeout in milliseconds; 0 means forever."""
     timeout_ms = take_integer(word, _BAD_TIMEOUT_MS)
     if timeout_ms < 0:
         raise CommandFailed(_NEGATIVE_TIMEOUT)

@@ -1,4 +1,4 @@
-"""Strings as rows of bits. The first bit of a byte is its highest."""
+"""Bit operations on strings. Bit 0 is the most significant bit of the first byte."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _READS_ONLY: Final = ErrorReply(b"ERR BITFIELD_RO only supports the GET subcomma
 
 
 def take_offset(word: bytes, width: int = 0) -> int:
-    """Return the position of a bit; with `#` before it counts in fields of a width."""
+    """Parse a bit offset. With the prefix `#` it counts fields of `width` bits."""
     times = 1
     if width and word[:1] == b"#":
         word, times = word[1:], width
@@ -38,7 +38,7 @@ def take_offset(word: bytes, width: int = 0) -> int:
 
 @_bitmap.command("SETBIT", 4, "2.2.0", "write denyoom", "1:RW access update", "key offset value")
 def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set a bit and return what it was."""
+    """Set a bit and return its old value."""
     offset, bit = take_offset(argv[2]), take_integer(argv[3], _BAD_BIT)
     if bit not in (0, 1):
         return _BAD_BIT
@@ -57,7 +57,7 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_bitmap.command("GETBIT", 3, "2.2.0", "readonly fast", "1:RO access", "key offset")
 def getbit(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a bit, which is 0 behind the end."""
+    """Return a bit; bits past the end of the string are 0."""
     offset = take_offset(argv[2])
     value = space.value(argv[1]) or b""
     return value[offset >> 3] >> (7 - (offset & 7)) & 1 if offset >> 3 < len(value) else 0
@@ -70,7 +70,7 @@ def _unit(word: bytes) -> int:
 
 
 def _bounds(start: int, end: int, size: int) -> tuple[int, int]:
-    """Return the first position and that behind the last, of a range whose ends both count."""
+    """Convert an inclusive range, whose negative indexes count from the end, to a half-open one."""
     start = max(0, start + size if start < 0 else start)
     end = max(0, end + size if end < 0 else end)
     return start, max(start, min(end + 1, size))
@@ -86,13 +86,13 @@ def bitcount(space: Keyspace, argv: list[bytes]) -> Reply:
     value = space.value(argv[1]) or b""
     space.looked += len(value) // LOOKED_BYTES
     if start < 0 and end < 0 and start > end:
-        return 0  # also where both lie before the string, and BITPOS looks at its first byte
+        return 0  # even if both are before the start, where BITPOS would read the first byte
     first, behind = _bounds(start, end, len(value) * 8 // unit)
     return _bits(value, first * unit, behind * unit).bit_count()
 
 
 def _bits(value: bytes, first: int, behind: int) -> int:
-    """Return the bits between two positions as a number."""
+    """Return the bits of a half-open range as an integer."""
     if first >= behind:
         return 0
     number = int.from_bytes(value[first >> 3 : (behind + 7) >> 3], "big") >> (-behind & 7)
@@ -121,7 +121,7 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
     found = bits if bit else bits ^ ((1 << width) - 1)
     if found:
         return first + width - found.bit_length()
-    return -1 if bit or len(argv) > 4 else behind  # behind the end there are only zeros
+    return -1 if bit or len(argv) > 4 else behind  # the string counts as padded with zeros
 
 
 @_bitmap.command(
@@ -133,14 +133,14 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
     "AND | OR | XOR | NOT destkey key [key ...]",
 )
 def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store what an operation makes of the bits of several keys, and return its length."""
+    """Store the result of a bitwise operation on several strings, and return its length."""
     operation = argv[1].upper()
     if operation not in (b"AND", b"OR", b"XOR", b"NOT"):
         return SYNTAX_ERROR
     if operation == b"NOT" and len(argv) > 4:
         return _NOT_ONE
     value = space.value(argv[3]) or b""
-    # One value at a time. With the first byte as the lowest, a shorter value goes on with zeros.
+    # Only one operand is held at a time. Little-endian order pads the shorter ones with zeros.
     size, first = len(value), int.from_bytes(value, "little")
     for key in argv[4:]:
         value = space.value(key) or b""
@@ -169,7 +169,7 @@ def _take_type(word: bytes) -> tuple[bool, int]:
 
 
 def _fit(value: int, signed: bool, width: int, overflow: bytes) -> int | None:
-    """Return a number as a field can hold it; None where that is refused."""
+    """Apply the overflow policy to a value; None if it overflows under FAIL."""
     low, high = (-(1 << width - 1), (1 << width - 1) - 1) if signed else (0, (1 << width) - 1)
     if low <= value <= high:
         return value
@@ -181,7 +181,7 @@ def _fit(value: int, signed: bool, width: int, overflow: bytes) -> int | None:
 
 
 _Step = tuple[bytes, bool, int, int, int, bytes]
-"""Subcommand, signed, width, offset, operand, what to do on an overflow."""
+"""One BITFIELD operation: subcommand, signed, width, offset, operand, overflow policy."""
 
 
 def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
@@ -212,7 +212,7 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     steps = _steps(argv, reads_only)
     former = space.string(argv[1])
     value = b"" if former is None else former[0]
-    # The string first becomes as long as all writes need it, also where an overflow then refuses them.
+    # Like Redis, grow the string for all writes first, even for those that then fail on overflow.
     size = max(
         [(offset + width + 7) >> 3 for name, _, width, offset, _, _ in steps if name != b"GET"], default=0
     )
@@ -228,7 +228,7 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
             replies.append(old)
             continue
         if name == b"SET" and not signed:
-            operand &= (1 << 64) - 1  # a negative number is a large one
+            operand &= (1 << 64) - 1  # a negative number counts as a large unsigned one
         new = _fit(operand if name == b"SET" else old + operand, signed, width, overflow)
         if new is None:
             replies.append(None)

@@ -1,4 +1,4 @@
-"""CHANGES: what happened to keys, for clients that follow them without a gap."""
+"""CHANGES: a feed of key changes that clients can follow without gaps."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from balsadb.kv.state.keyspace import Keyspace
 _changes = Family("generic", level=UNSHARED)
 
 NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
-"""The first client of a cluster that follows changes hears this once. The node sees to it."""
+"""The reply while the change feed is off. The node that returns it turns the feed on."""
 
 
 @_changes.command(
@@ -28,7 +28,7 @@ NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
     unlogged=True,
 )
 def changes(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return what happened to keys with a prefix behind a revision, or wait for it."""
+    """Return the changes after a revision to keys that start with a prefix, or block until there is one."""
     blocks = len(argv) == 5 and argv[1].upper() == b"BLOCK"
     if len(argv) != 3 and not blocks:
         return SYNTAX_ERROR

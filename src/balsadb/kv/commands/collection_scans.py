@@ -1,7 +1,7 @@
-"""HSCAN, SSCAN and ZSCAN: through the items of one collection, some at a time.
+"""The cursor iteration shared by HSCAN, SSCAN and ZSCAN.
 
-Where a scan has got to is known to the node that answers, as with SCAN. A collection without pages is
-returned whole.
+As with SCAN, the node that answers remembers the position of a cursor. A collection that is small enough to
+have no pages is returned in one call.
 """
 
 from __future__ import annotations
@@ -18,27 +18,27 @@ from balsadb.kv.types.btree import Tree
 
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024
-"""Items that one call looks at, whatever COUNT it has."""
+"""The most items that one call scans, whatever its COUNT."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 
 def take_cursor(text: bytes) -> int:
-    """Return the number of a cursor."""
+    """Parse a cursor."""
     if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
         raise CommandFailed(INVALID_CURSOR)
-    cursor = int(text or b"0")  # as Redis, to which an empty one is a beginning
+    cursor = int(text or b"0")  # Redis reads an empty cursor as 0
     if cursor > CURSOR_MAX:
         raise CommandFailed(INVALID_CURSOR)
     return cursor
 
 
 class ScanOptions:
-    """What stands behind the cursor."""
+    """The options that follow the cursor."""
 
     __slots__ = ("count", "glob", "no_values")
 
     def __init__(self, words: list[bytes], values: bool = False) -> None:
-        """`values`: the command knows NOVALUES."""
+        """With `values`, NOVALUES is accepted too."""
         self.count, self.no_values = COUNT, False
         pattern = b"*"
         at = 0
@@ -65,7 +65,7 @@ class ScanOptions:
 def scan_tree(
     space: Keyspace, collection: Collection | None, cursor: int, options: ScanOptions
 ) -> tuple[bytes, list[tuple[bytes, Any]]]:
-    """Return the next cursor, and some items of a collection's first tree that match."""
+    """Return the next cursor and the matching items of one batch from a collection's first tree."""
     if collection is None:
         return b"0", []
     tree = Tree(space, collection)

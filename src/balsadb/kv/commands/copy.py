@@ -30,7 +30,7 @@ _SAME: Final = ErrorReply(b"ERR source and destination objects are the same")
     "source destination [DB destination-db] [REPLACE]",
 )
 def copy(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Copy a key with its deadline; return 1 if it did."""
+    """Copy a key with its expiry time; return 1 if it was copied."""
     database, replace, at = space.database, False, 3
     while at < len(argv):
         if argv[at].upper() == b"REPLACE":

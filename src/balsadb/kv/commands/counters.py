@@ -1,4 +1,4 @@
-"""Strings that hold a number: count up and down."""
+"""Counters: strings that hold a number."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from balsadb.kv.state.keyspace import Keyspace
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024
-"""What adding a number with thousands of digits counts for in an entry's budget: it takes milliseconds."""
+"""Charged to the entry's byte budget for an operand of thousands of digits, which takes milliseconds to
+add."""
 _SUM_ITEMS: Final = 32
-"""What any exact sum counts for in a script, in items."""
+"""The cost of an exact sum in a script, in items visited."""
 _INFINITE_SUM: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
@@ -42,7 +43,7 @@ def decrby(space: Keyspace, argv: list[bytes]) -> Reply:
     amount = integer(argv[2])
     if amount is None:
         return NOT_AN_INTEGER
-    if amount == INTEGER_MIN:  # it has no positive counterpart in 64 bits
+    if amount == INTEGER_MIN:  # its negation overflows 64 bits
         return DECREMENT_OVERFLOW
     return _add(space, argv[1], -amount)
 

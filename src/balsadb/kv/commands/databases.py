@@ -1,4 +1,4 @@
-"""Databases by their numbers: SELECT, SWAPDB, MOVE, FLUSHDB and FLUSHALL."""
+"""Numbered databases: SELECT, SWAPDB, MOVE, FLUSHDB and FLUSHALL."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _NO_SECOND: Final = ErrorReply(b"ERR invalid second DB index")
 
 
 def database_number(word: bytes) -> int:
-    """Return which database a client means. Raises CommandFailed when there is none."""
+    """Parse a database index. Raises CommandFailed if it is out of range."""
     number = take_integer(word)
     if not 0 <= number < DATABASES:
         raise CommandFailed(OUT_OF_RANGE)
@@ -32,7 +32,7 @@ def database_number(word: bytes) -> int:
 
 
 def select(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SELECT index, within a transaction or a script; the connection takes it otherwise."""
+    """Run SELECT inside a transaction or script. Elsewhere the connection handles it."""
     space.select(database_number(argv[1]))
     return OK
 
@@ -52,7 +52,7 @@ def swapdb(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_generic.command("MOVE", 3, "1.0.0", "write fast", "1:RW access update", "key db")
 def move(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Bring a key into another database; return 1 if it did."""
+    """Move a key to another database; return 1 if it was moved."""
     database = database_number(argv[2])
     if database == space.database:
         return _SAME

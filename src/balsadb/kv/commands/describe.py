@@ -1,4 +1,4 @@
-"""A command of the table as COMMAND INFO describes it: the ten parts of Redis 7."""
+"""Formats a command as COMMAND INFO does in Redis 7, with ten fields."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from balsadb.kv.protocol.reply import MapReply, Reply, SetReply, Status
 
 
 def describe(command: Command) -> Reply:
-    """Return the description of a command.
+    """Return the COMMAND INFO entry of a command.
 
-    Cluster clients find the keys in it: without an entry of ten parts some fail every command.
+    Cluster clients use it to locate keys, and some fail every command unless it has all ten fields.
     """
     return [
         command.name.lower(),
@@ -26,11 +26,11 @@ def describe(command: Command) -> Reply:
 
 def _subcommands(command: Command) -> Reply:
     described = [describe_subcommand(command, subcommand) for subcommand in command.subcommands]
-    return described or SetReply([])  # as Redis has it
+    return described or SetReply([])  # Redis sends an empty set here, not an empty array
 
 
 def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
-    """Return the description of a subcommand. One that takes a key has it where its container says."""
+    """Return the COMMAND INFO entry of a subcommand. Its key position, if any, is its container's."""
     keyed = subcommand.syntax.startswith(b"key")
     return [
         b"%b|%b" % (container.name.lower(), subcommand.name.lower()),

@@ -1,4 +1,4 @@
-"""DUMP and RESTORE: values in Redis' own format, to bring them from one server to another."""
+"""DUMP and RESTORE: values in Redis' serialization format, for moving them between servers."""
 
 from __future__ import annotations
 
@@ -71,14 +71,14 @@ def _content(space: Keyspace, value: Value) -> Content:
 
 
 def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
-    check_items(len(tree), b"DUMP", b"XACK first")  # the entries were counted before
+    check_items(len(tree), b"DUMP", b"XACK first")  # the caller has checked the number of entries
     return tree.item_range()
 
 
 def stream_content(
     space: Keyspace, stream: Stream, items: Callable[[Tree], list[tuple[bytes, Any]]]
 ) -> Entries:
-    """Return all of a stream; `items` reads one of its trees."""
+    """Return a stream's entries and consumer groups; `items` reads one of its trees."""
     content = Entries(items(stream.entries), stream.last, stream.deleted, stream.added)
     for plain in stream.groups:
         group = stream.find_group(plain[NAME])
@@ -104,7 +104,7 @@ def stream_content(
     categories="dangerous",
 )
 def restore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Make a key of what DUMP has returned, here or in a Redis."""
+    """Create a key from a DUMP payload of BalsaDB or Redis."""
     options = _options(argv)
     key, payload = argv[1], argv[3]
     if b"REPLACE" not in options and space.header(key) is not None:
@@ -149,7 +149,7 @@ def _options(argv: list[bytes]) -> set[bytes]:
 
 
 def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
-    """Set a key to a value that expires at a deadline, or never with 0."""
+    """Store a deserialized value with an expiry time; 0 means none."""
     if isinstance(content, bytes) or space.is_due(deadline):
         value = content if isinstance(content, bytes) else b""
         refusal = space.replace(key, value, deadline, space.header(key))
@@ -180,7 +180,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
 
 
 def _size(content: Content) -> int:
-    """Return how many bytes a collection will write."""
+    """Return how many bytes storing a collection writes."""
     if isinstance(content, Elements):
         return sum(map(len, content.elements))
     if isinstance(content, Scores):

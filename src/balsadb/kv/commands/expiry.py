@@ -1,4 +1,4 @@
-"""Keys that expire: by log time, at the same entry on every replica (rules S5, S6)."""
+"""Key expiry. It follows log time, so a key expires at the same entry on every replica (rules S5, S6)."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     record = space.get(key)
     if record is None or not suits(conditions, deadline_of(record), deadline):
         return 0
-    # A time that has passed, 0 and negative ones among them: the key goes at once.
+    # A time in the past, including 0 and negative ones, deletes the key at once.
     refusal = space.replace(key, record[0], max(deadline, 1), record)
     return 1 if refusal is None else refusal
 
@@ -96,7 +96,7 @@ def _conditions(words: list[bytes]) -> set[bytes]:
 
 
 def suits(conditions: set[bytes], former: int, deadline: int) -> bool:
-    """Tell whether a deadline may replace the former one; 0 is none, which counts as later than any."""
+    """Check NX, XX, GT and LT against the old and new expiry time. 0 is none, which is later than any."""
     if not conditions:
         return True
     if b"NX" in conditions and former:
@@ -124,7 +124,7 @@ def pttl(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _left(space: Keyspace, key: bytes) -> int:
     deadline = _deadline(space, key)
-    # The leader's clock may have passed a deadline that log time has not: then the key is still there.
+    # The leader's clock may be past an expiry time that log time has not reached. The key still exists then.
     return deadline if deadline < 0 else max(0, deadline - space.now_ms)
 
 

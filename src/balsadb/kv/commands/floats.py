@@ -1,7 +1,7 @@
-"""INCRBYFLOAT: numbers with a fraction, calculated as Redis does and alike on every machine.
+"""Arithmetic for INCRBYFLOAT that matches Redis and gives the same result on every machine.
 
-Redis calculates with the `long double` of its processor, which has a mantissa of 64 bits on the usual ones.
-Replicas may run on different processors, so here the same is done with whole numbers (rule S4).
+Redis uses `long double`, which has a 64-bit mantissa on x86. Replicas may run on different CPUs, so this
+module emulates it with exact integer arithmetic (rule S4).
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Final
 _TEXT_BYTES_MAX: Final = 8_192
 """Longer than any number that INCRBYFLOAT can have written."""
 _PIECE: Final = 640
-"""Digits that are converted at a time: Python can be set to refuse more."""
+"""Digits converted at a time, since Python's limit on int/str conversion can be set this low."""
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MIN: Final = -16_445
-"""Of the last bit of the smallest number."""
+"""The exponent of the least significant bit of the smallest subnormal number."""
 _LIMIT: Final = 1 << 16_384
-"""Numbers from here on are infinite."""
+"""The smallest magnitude that overflows to infinity."""
 _POWER_MAX: Final = 6_000
-"""Powers of ten far outside what a number can be."""
+"""Decimal exponents beyond this are far out of range, and are rejected without computing the power."""
 _POWER_BYTES_MAX: Final = 20
 _DIGITS: Final = 17
 _NUMBER: Final = re.compile(rb"([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d+))?")
@@ -29,14 +29,14 @@ _INFINITE: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
 
 
 class Infinite:
-    """What INCRBYFLOAT takes as an increment, and refuses as a result."""
+    """Infinity, which parses as an increment but is an error as a result."""
 
 
 INFINITE: Final = Infinite()
 
 
 def parse_float(text: bytes) -> Fraction | Infinite | None:
-    """Return the number that a text stands for, or None when there is none."""
+    """Parse a decimal or hexadecimal float; None if it is invalid."""
     if not 0 < len(text) <= _TEXT_BYTES_MAX:
         return None
     if _INFINITE.fullmatch(text):
@@ -70,12 +70,12 @@ def parse_float(text: bytes) -> Fraction | Infinite | None:
         value = Fraction(mantissa) * Fraction(10) ** exponent
     rounded = _round(value)
     if not rounded or rounded >= _LIMIT:
-        return None  # as Redis, which looks at the range error of its library
+        return None  # Redis rejects what strtold reports as out of range
     return -rounded if sign == b"-" else rounded
 
 
 def add_floats(first: Fraction, second: Fraction) -> Fraction | Infinite:
-    """Return the sum as a processor rounds it."""
+    """Return the sum, rounded as `long double` addition does."""
     total = first + second
     rounded = _round(abs(total))
     if rounded >= _LIMIT:
@@ -84,7 +84,7 @@ def add_floats(first: Fraction, second: Fraction) -> Fraction | Infinite:
 
 
 def format_float(value: Fraction) -> bytes:
-    """Return a number without an exponent, with at most 17 digits of a fraction and no zeros at its end."""
+    """Format a number without an exponent, with at most 17 decimals and no trailing zeros."""
     scaled = round(abs(value) * 10**_DIGITS)
     whole, part = divmod(scaled, 10**_DIGITS)
     text = b"-" if value < 0 and scaled else b""
@@ -109,7 +109,7 @@ def _decimal(value: int) -> bytes:
 
 
 def _round(value: Fraction) -> Fraction:
-    """Return a number that is not negative, rounded to a mantissa of 64 bits, to the even one of two."""
+    """Round a non-negative number to a 64-bit mantissa, ties to even."""
     if not value:
         return value
     numerator, denominator = value.numerator, value.denominator

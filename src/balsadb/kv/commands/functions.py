@@ -32,14 +32,14 @@ _BAD_POLICY: Final = ErrorReply(
 _NO_FUNCTION: Final = ErrorReply(b"ERR given type is not a function")
 _UNREADABLE: Final = ErrorReply(b"ERR failed loading the given functions payload")
 _FUNCTION2: Final = b"\xf5"
-"""Before a library in an RDB file,"""
+"""The RDB opcode that precedes a library."""
 _RDB_VERSION: Final = 10
-"""from this version on."""
+"""The first RDB version that has `_FUNCTION2`."""
 _NO_PATTERN: Final = ErrorReply(b"ERR library name argument was not given")
 
 
 def _load(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Read `FUNCTION LOAD [REPLACE] code`."""
+    """Run `FUNCTION LOAD [REPLACE] code`."""
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             return ErrorReply(b"ERR Unknown option given: " + shown(word))
@@ -48,7 +48,7 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _list(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Read `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`."""
+    """Run `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`."""
     pattern, with_code = None, False
     words = iter(argv[2:])
     for word in words:
@@ -93,7 +93,7 @@ def _stats(space: Keyspace) -> Reply:
 
 
 def _flush(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Read `FUNCTION FLUSH [ASYNC | SYNC]`."""
+    """Run `FUNCTION FLUSH [ASYNC | SYNC]`."""
     if len(argv) > 3:
         return _syntax_error(argv)
     if len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC"):
@@ -113,7 +113,7 @@ def _dump(space: Keyspace) -> Reply:
 
 
 def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Read `FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]`."""
+    """Run `FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]`."""
     if len(argv) > 4:
         return _syntax_error(argv)
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
@@ -144,7 +144,7 @@ def function(space: Keyspace, argv: list[bytes]) -> Reply:
     if name != b"LOAD" and name != b"RESTORE":
         return _answer(space, name, argv)
     collects = gc.isenabled()
-    gc.disable()  # a library runs when it is read, and may leave garbage as any script: see `scripting.run`
+    gc.disable()  # loading runs the library, which may leave reference cycles: see `scripting.run`
     try:
         return _read(space, name, argv)
     finally:

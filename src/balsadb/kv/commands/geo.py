@@ -1,4 +1,4 @@
-"""Places on the earth: sorted sets whose scores say where members are (`kv.types.geohash`)."""
+"""Geospatial commands, on sorted sets whose scores encode positions (`kv.types.geohash`)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NO_MEMBER: Final = ErrorReply(b"ERR could not decode requested zset member")
 _BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
 _ANY_ALONE: Final = ErrorReply(b"ERR the ANY argument requires COUNT argument")
 _DISTANCE_ITEMS: Final = 8
-"""A distance takes as long as a look at this many items."""
+"""The cost of computing one distance in a script, in items visited."""
 _METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 
 
@@ -71,7 +71,7 @@ def _format_distance(length: float) -> bytes:
     "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
 )
 def geoadd(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set where members are, and return how many members are new."""
+    """Set the positions of members, and return how many members are new."""
     at = 2
     while at < len(argv) and argv[at].upper() in (b"NX", b"XX", b"CH"):
         at += 1
@@ -98,14 +98,14 @@ def geopos(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_geo.command("GEOHASH", -2, "3.2.0", "readonly", "1:RO access", "key [member [member ...]]")
 def geohash(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return where members are as geohashes of 11 letters, nil for each one absent."""
+    """Return the 11-character geohashes of members, nil for each one absent."""
     scores = _scores(space, argv[1], argv[2:])
     return [None if score is None else name_of(place_of(score)) for score in scores]
 
 
 @_geo.command("GEODIST", -4, "3.2.0", "readonly", "1:RO access", "key member1 member2 [M | KM | FT | MI]")
 def geodist(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how far two members are from each other, in meters or another unit."""
+    """Return the distance between two members, in meters or another unit."""
     unit = _take_unit(argv[4]) if len(argv) == 5 else 1.0
     if len(argv) > 5:
         return SYNTAX_ERROR
@@ -122,24 +122,24 @@ _Found = tuple[float, bytes, float]
 
 
 class _Search:
-    """What GEOSEARCH and its older forms ask for."""
+    """A parsed GEOSEARCH or GEORADIUS query."""
 
     def __init__(self, ranking: SortedSet | None, name: bytes) -> None:
         self.ranking = ranking
-        """None where there is no key: then only the words are checked."""
+        """None if the key does not exist; then the arguments are only validated."""
         self.name = name
         self.middle: Place | None = None
         self.sides: list[float] = []
-        """Radius, or width and height, in the unit."""
+        """The radius, or width and height, in multiples of `unit` meters."""
         self.unit = 1.0
         self.count = 0
-        """0 for all."""
+        """The COUNT option; 0 means no limit."""
         self.any = False
         self.order = b""
         self.told: set[bytes] = set()
-        """What to say of each member besides its name."""
+        """Which of WITHDIST, WITHHASH and WITHCOORD were given."""
         self.target: bytes | None = None
-        """Where to store what was found."""
+        """The destination key, if the result is stored."""
         self.by_distance = False
         """Whether distances are stored as scores."""
 
@@ -165,7 +165,7 @@ class _Search:
         self.unit = _take_unit(unit)
 
     def read_options(self, words: list[bytes], where: bool, may_store: bool) -> None:
-        """Read the words behind the fixed ones. `where`: they say around what to search, too."""
+        """Parse the options. With `where` they include the center and the shape, as in GEOSEARCH."""
         at, by = 0, b""
         while at < len(words):
             word, left = words[at].upper(), len(words) - at - 1
@@ -223,7 +223,7 @@ class _Search:
             raise CommandFailed(_ANY_ALONE)
 
     def find(self, space: Keyspace) -> list[_Found]:
-        """Return the members that are there, in their order."""
+        """Return the members inside the area, sorted and limited as requested."""
         if self.ranking is None:
             return []
         assert self.middle is not None
@@ -249,7 +249,7 @@ class _Search:
         return found[: self.count or None]
 
     def answer(self, space: Keyspace) -> Reply:
-        """Return what was found, or store it."""
+        """Run the search, and return or store its result."""
         found = self.find(space)
         if self.target is not None:
             scored = [

@@ -24,7 +24,7 @@ _hash = Family("hash")
 _NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")
 _NOT_A_FLOAT: Final = ErrorReply(b"ERR hash value is not a float")
 _DEADLINE_MAX: Final = 2**46 - 1
-"""Redis keeps the deadlines of fields in 46 bits."""
+"""Redis stores the expiry time of a field in 46 bits."""
 _NEGATIVE: Final = ErrorReply(b"ERR invalid expire time, must be >= 0")
 _NO_FIELDS: Final = ErrorReply(b"ERR Mandatory argument FIELDS is missing or not at the right position")
 _BAD_NUMBER: Final = ErrorReply(b"ERR Number of fields must be a positive integer")
@@ -33,13 +33,13 @@ _INFINITE: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
 def find(space: Keyspace, key: bytes) -> Hash | None:
-    """Return the hash of a key to be read, or None."""
+    """Return a key's hash for reading, or None."""
     collection = space.collection(key, HASH)
     return None if collection is None else Hash(space, collection)
 
 
 def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
-    """Return the hash of a command's key to be changed by its other words."""
+    """Charge a command's arguments to the entry's budget, and return its key's hash for writing."""
     space.spend(sum(len(word) for word in argv))
     collection = space.own(argv[1], HASH)
     return Hash(space, collection), collection
@@ -144,10 +144,10 @@ def hgetall(space: Keyspace, argv: list[bytes]) -> Reply:
 def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields."""
     found = find(space, argv[1])
-    if found is None or len(found) < len(found.tree):  # some are due, and not removed yet
+    if found is None or len(found) < len(found.tree):  # some fields have expired but are still stored
         return [field for field, _ in _all(found, argv)]
     check_items(len(found), b"HKEYS", b"HSCAN")
-    fields = found.tree.all_keys(0, len(found))  # the values may be too much for a reply
+    fields = found.tree.all_keys(0, len(found))  # without the values, which may exceed the reply limit
     check_reply(sum(len(field) for field in fields))
     return list(fields)
 
@@ -176,7 +176,7 @@ def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_hash.command("HINCRBYFLOAT", 4, "2.6.0", "write denyoom fast", "1:RW access update", "key field increment")
 def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a number that may have a fraction to that of a field and return it."""
+    """Add a floating-point number to a field and return the result."""
     amount = parse_float(argv[3])
     if amount is None:
         return NOT_A_FLOAT
@@ -196,7 +196,7 @@ def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _change(space: Keyspace, argv: list[bytes], value: bytes) -> None:
-    """Set a field, which goes on to expire if it did."""
+    """Set a field and keep its expiry time."""
     found, _ = own(space, argv)
     found.put(argv[2], value, found.deadline(argv[2]) or 0)
 
@@ -211,11 +211,11 @@ def _change(space: Keyspace, argv: list[bytes], value: bytes) -> None:
     tips="nondeterministic_output",
 )
 def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a field by chance, or several; more than once with a negative count."""
+    """Return one or more random fields; a negative count allows repeats."""
     count, with_values = take_drawing(argv, b"WITHVALUES")
     found = find(space, argv[1])
     pairs: list[tuple[Reply, Reply]] = []
-    if found is not None and len(found) < len(found.tree):  # some are due, and not removed yet
+    if found is not None and len(found) < len(found.tree):  # some fields have expired but are still stored
         items = _all(found, argv)
         pairs += draw(space, items.__getitem__, len(items), count)
     elif found is not None:
@@ -255,7 +255,7 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
-    """Return the fields behind `FIELDS numfields`, which stand from a position on."""
+    """Parse `FIELDS numfields field [field ...]`, which starts at `at`."""
     if len(argv) <= at + 1 or argv[at].upper() != b"FIELDS":
         raise CommandFailed(_NO_FIELDS)
     count = take_integer(argv[at + 1], _BAD_NUMBER)
@@ -267,15 +267,15 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
 
 
 def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
-    """Take room in the entry for the values of fields, which are written again with another deadline."""
+    """Charge the fields' values to the entry's budget: changing an expiry time rewrites the value."""
     if space.level >= ROBUST:
         for field in fields:
             space.spend(len(found.get(field) or b""))
 
 
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
-    """HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...], and the like."""
-    seen = find(space, argv[1])  # Redis refuses another type first
+    """HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...], and its variants."""
+    seen = find(space, argv[1])  # Redis reports WRONGTYPE before errors in the arguments
     time = take_integer(argv[2])
     if time < 0:
         return _NEGATIVE
@@ -311,7 +311,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
 
 @_hash.command("HPERSIST", -5, "7.4.0", "write fast", "1:RW update", "key FIELDS numfields field [field ...]")
 def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Let fields not expire; 1 for each that would have."""
+    """Remove the expiry time of fields; return 1 for each that had one."""
     seen, fields = find(space, argv[1]), _take_fields(argv, 2)
     if seen is None:
         return [-2] * len(fields)
@@ -331,7 +331,7 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    """HTTL key FIELDS numfields field [field ...], and the like."""
+    """HTTL key FIELDS numfields field [field ...], and its variants."""
     found, fields = find(space, argv[1]), _take_fields(argv, 2)
     replies: list[Reply] = []
     for field in fields:

@@ -1,4 +1,4 @@
-"""PFADD, PFCOUNT and PFMERGE: how many different elements, about."""
+"""PFADD, PFCOUNT and PFMERGE: cardinality estimates with HyperLogLog."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
     "PFADD", -2, "2.8.9", "write denyoom fast", "1:RW insert", "key [element [element ...]]"
 )
 def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Count elements; return 1 if the estimate may have changed."""
+    """Add elements to a HyperLogLog; return 1 if the estimate may have changed."""
     former = _find(space, argv[1])
     registers = _registers(former)
     changed = [add(registers, element) for element in argv[2:]]
@@ -57,9 +57,10 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")
 def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return about how many different elements were counted, in all keys together."""
+    """Return the estimated number of distinct elements in the union of HyperLogLogs."""
     count = estimate(_union(space, argv[1:]))
-    # Replies and sessions hold 64 bits. A script takes a double, and must get the same on older members.
+    # Replies and sessions hold 64-bit integers. A script gets a double, which must match what older members
+    # compute.
     return count if space.scripting else min(count, INTEGER_MAX)
 
 
@@ -67,7 +68,7 @@ def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     "PFMERGE", -2, "2.8.9", "write denyoom", "1:RW access insert; 2..-1:RO access", "destkey [sourcekey ...]"
 )
 def pfmerge(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Let a key have counted what several have."""
+    """Merge HyperLogLogs into a key."""
     former = _find(space, argv[1])
     return space.update(argv[1], sketch_of(_union(space, argv[1:])), former) or OK
 

@@ -1,7 +1,7 @@
-"""Looking through the keys of a node: SCAN, KEYS, RANDOMKEY.
+"""Iterating over the keyspace: SCAN, KEYS, RANDOMKEY.
 
-What these answer depends on what the node remembers of its scans, or on chance. So they are never in the log,
-nor in a transaction (rule S4). Each call looks at a bounded number of keys.
+Their replies depend on the node's cursors or on randomness, so they are never in the log or in a transaction
+(rule S4). Each call visits a bounded number of keys.
 """
 
 from __future__ import annotations
@@ -20,23 +20,24 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
 
 SCAN_KEYS: Final = 10
-"""Keys that a SCAN looks at when it does not say how many."""
+"""The default COUNT of SCAN."""
 SCAN_KEYS_MAX: Final = 512
-"""Keys that a SCAN looks at, whatever COUNT it has: about a millisecond."""
+"""The most keys that one SCAN visits, whatever its COUNT: about a millisecond of work."""
 KEYS_BYTES_MAX: Final = 1 << 20
-"""Bytes of keys that KEYS holds against its pattern."""
+"""The most bytes of keys that KEYS matches against its pattern."""
 RANDOM_ALL_MAX: Final = 64
-"""Of up to this many keys RANDOMKEY returns all equally often."""
+"""With up to this many keys, RANDOMKEY is uniform."""
 RANDOM_SLICES_MAX: Final = 4
-"""Slices in which RANDOMKEY looks for a key that is not due, behind its point and from the beginning."""
+"""How many slices RANDOMKEY searches for an unexpired key: from its random point, then from the start."""
 SCAN_BYTES_MAX: Final = 64 * 1024
-"""Bytes of keys that are held against a pattern in one SCAN; past it the scan goes on with the next call."""
+"""The most bytes of keys that one SCAN matches against its pattern; the next call continues from there."""
 KEYS_MAX: Final = 8_192
-"""Keys that a KEYS may look at. Where a pattern begins with plain text, only keys that begin so are."""
+"""The most keys that KEYS visits. If the pattern has a literal prefix, it visits only keys with that
+prefix."""
 
 _TOO_MANY: Final = ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
 _KEYS_LOOKS: Final = 512
-"""What a KEYS counts for in a script besides its keys: a slice also has the names that stand behind them."""
+"""The fixed cost of KEYS in a script, in items: a slice also reads records past the last matching key."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 
@@ -86,14 +87,14 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
-    cell = space.records.peek(space.name(key))  # no hit of a client's read
+    cell = space.records.peek(space.name(key))  # not counted as a keyspace hit
     return cell is not None and type_of(cell.value).text == kind
 
 
 def _cursor(text: bytes) -> int | None:
     if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
         return None
-    cursor = int(text or b"0")  # as Redis, to which an empty one is a beginning
+    cursor = int(text or b"0")  # Redis reads an empty cursor as 0
     return cursor if cursor <= CURSOR_MAX else None
 
 
@@ -111,7 +112,7 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
         looked = looked + count if size <= KEYS_BYTES_MAX else KEYS_MAX + 1
         if looked <= KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
-    space.looked += looked  # a script pays the same on all replicas (rule S4)
+    space.looked += looked  # the cost in a script is the same on all replicas (rule S4)
     space.tree_looked += _KEYS_LOOKS
     return found if looked <= KEYS_MAX else _TOO_MANY
 
@@ -144,7 +145,7 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
-    """Return from where on how many keys a command looks at; None for commands that do no such thing."""
+    """Return the start and the length of the key range that a SCAN or KEYS reads; None for other commands."""
     database = 0
     if argv and argv[0] == RUN_AS:
         database, argv = int(argv[RUN_AS_ARGUMENTS - 1]), argv[RUN_AS_ARGUMENTS:]

@@ -1,4 +1,4 @@
-"""Keys whatever they hold: delete, look for, count."""
+"""Commands for keys of any type: delete, rename, test, count."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
 
 NO_TYPE: Final = Status(b"none")
 TYPES: Final = [Status(name.encode()) for name in TYPE_NAMES]
-"""By kind."""
+"""The replies of TYPE, indexed by `Collection.kind`."""
 STRING_TYPE: Final = TYPES[0]
 
 
@@ -40,7 +40,7 @@ def type_(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def type_of(value: Value) -> Status:
-    """Return what TYPE answers."""
+    """Return the reply of TYPE for a value."""
     return TYPES[value.kind] if isinstance(value, Collection) else STRING_TYPE
 
 

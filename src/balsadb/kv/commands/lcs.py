@@ -19,13 +19,13 @@ from balsadb.kv.store.pages import Collection
 _string = Family("string")
 
 LENGTH_MAX: Final = 16_384
-"""Bytes of each string, so that others wait for some ten milliseconds at most."""
+"""The longest string that LCS accepts, so that it delays other commands by tens of milliseconds at most."""
 _NO_STRINGS: Final = ErrorReply(b"ERR The specified keys must contain string values")
 _BOTH: Final = ErrorReply(b"ERR If you want both the length and indexes, please just use IDX.")
 _TOO_LONG: Final = ErrorReply(b"ERR LCS compares strings of up to %d bytes" % LENGTH_MAX)
 
 _Match = tuple[int, int, int]
-"""Where a common piece begins in both strings, and how long it is."""
+"""A common run: its start in each string, and its length."""
 
 
 @_string.command(
@@ -37,7 +37,7 @@ _Match = tuple[int, int, int]
     "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 )
 def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the longest common subsequence of two strings, its length, or where it stands in them."""
+    """Return the longest common subsequence of two strings, its length, or its positions."""
     records = [space.get(key) for key in argv[1:3]]
     if any(record is not None and isinstance(record[0], Collection) for record in records):
         return _NO_STRINGS
@@ -90,7 +90,7 @@ def _rows(one: bytes, other: bytes) -> list[int]:
 
 
 def _matches(one: bytes, other: bytes, rows: list[int]) -> list[_Match]:
-    """Return the common pieces from the last to the first, as Redis chooses among equally long ones."""
+    """Return the common runs from last to first, breaking ties as Redis does."""
     found: list[_Match] = []
     row, column = len(one), len(other)
     while row and column:

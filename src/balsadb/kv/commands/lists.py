@@ -1,4 +1,4 @@
-"""Lists: elements by their position, in one tree without keys."""
+"""Commands for lists. A list is one B+-tree that is indexed by position and has no keys."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ _NEGATIVE_MAXLEN: Final = ErrorReply(b"ERR MAXLEN can't be negative")
 
 
 def find(space: Keyspace, key: bytes) -> Tree | None:
-    """Return the list of a key to be read, or None."""
+    """Return a key's list for reading, or None."""
     collection = space.collection(key, LIST)
     return None if collection is None else Tree(space, collection)
 
 
 def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
-    """Add elements at an end, one after the other; return the new length."""
+    """Push elements one by one onto an end of a list; return the new length."""
     space.spend(len(key) + sum(len(element) for element in elements))
     tree = Tree(space, space.own(key, LIST))
     for element in elements:
@@ -43,11 +43,12 @@ def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
 
 
 def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
-    """Take up to `count` elements away from an end that there is; return them in the order of their going."""
+    """Pop up to `count` elements from an existing list; return them in the order popped."""
     space.spend(len(key))
     found: list[bytes] = []
     if count > 1 and (seen := find(space, key)) is not None and len(seen) > 1:
-        found = seen.value_range(0 if left else max(0, len(seen) - count), count)  # it may refuse
+        # May raise, so it comes before any change.
+        found = seen.value_range(0 if left else max(0, len(seen) - count), count)
     collection = space.own(key, LIST)
     tree = Tree(space, collection)
     if found:
@@ -63,25 +64,25 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
 
 @_list.command("LPUSH", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def lpush(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add elements at the left end, each before the last, and return the new length."""
+    """Prepend elements one by one, and return the new length."""
     return push(space, argv[1], argv[2:], True)
 
 
 @_list.command("RPUSH", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def rpush(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add elements at the right end, and return the new length."""
+    """Append elements, and return the new length."""
     return push(space, argv[1], argv[2:], False)
 
 
 @_list.command("LPUSHX", -3, "2.2.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def lpushx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add elements at the left end of a list that is there."""
+    """Prepend elements, only if the list exists."""
     return 0 if find(space, argv[1]) is None else push(space, argv[1], argv[2:], True)
 
 
 @_list.command("RPUSHX", -3, "2.2.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def rpushx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add elements at the right end of a list that is there."""
+    """Append elements, only if the list exists."""
     return 0 if find(space, argv[1]) is None else push(space, argv[1], argv[2:], False)
 
 
@@ -121,7 +122,7 @@ def _pop(space: Keyspace, argv: list[bytes], left: bool) -> Reply:
     "source destination LEFT | RIGHT LEFT | RIGHT",
 )
 def lmove(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove an element from an end of a list, add it at one of another, and return it."""
+    """Pop an element from one list, push it onto another, and return it."""
     return move(space, argv[1], argv[2], take_end(argv[3]), take_end(argv[4]))
 
 
@@ -134,25 +135,25 @@ def rpoplpush(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def take_end(word: bytes) -> bool:
-    """Return whether a word says LEFT, and not RIGHT."""
+    """Parse LEFT (True) or RIGHT (False)."""
     if word.upper() not in (b"LEFT", b"RIGHT"):
         raise CommandFailed(SYNTAX_ERROR)
     return word.upper() == b"LEFT"
 
 
 def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to_left: bool) -> bytes | None:
-    """Bring an element from an end of a list to one of another; return it, or None when there is none."""
+    """Move an element between the ends of two lists and return it; None if the source does not exist."""
     tree = find(space, source)
     if tree is None:
         return None
-    find(space, destination)  # refused before anything is changed
+    find(space, destination)  # raises WRONGTYPE before anything changes
     element: bytes = tree.at(0 if from_left else len(tree) - 1)[1]
     root = space.records.value(space.name(source))
     assert root is not None
     size = len(source) + len(destination) + len(element) + space.rewritten_bytes(root)
     space.check_room(destination, size)
     if source == destination and len(tree) == 1:
-        space.own(source, LIST)  # the key must not go in between, and its deadline with it
+        space.own(source, LIST)  # popping would delete the key and lose its expiry time
     else:
         pop(space, source, 1, from_left)
         push(space, destination, [element], to_left)
@@ -168,7 +169,7 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
     "numkeys key [key ...] LEFT | RIGHT [COUNT count]",
 )
 def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove elements from the first list that is there, and return its key with them."""
+    """Pop elements from the first non-empty list, and return its key with them."""
     keys, left, count = take_mpop(argv, 1)
     for key in keys:
         if find(space, key) is not None:
@@ -179,7 +180,7 @@ def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
 def take_mpop(
     argv: list[bytes], at: int, ends: tuple[bytes, bytes] = (b"LEFT", b"RIGHT")
 ) -> tuple[list[bytes], bool, int]:
-    """Return the keys of an LMPOP, whether it takes from the first of two ends, and how many elements."""
+    """Parse LMPOP or ZMPOP: the keys, whether the first of `ends` was chosen, and the count."""
     number = take_integer(argv[at], _BAD_NUMKEYS)
     if number < 1:
         raise CommandFailed(_BAD_NUMKEYS)
@@ -201,7 +202,7 @@ def take_mpop(
     return argv[at + 1 : at + 1 + number], left, min(count, ITEMS_MAX)
 
 
-# ------------------------------------------------------------- those that wait
+# ---------------------------------------------------------- blocking commands
 
 
 def _pop_or_wait(left: bool, space: Keyspace, argv: list[bytes]) -> Reply:
@@ -334,7 +335,7 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
     if not count:
         space.drop(argv[1])
     elif size - count > count and (kept := _few(tree, start, count)):
-        # What goes is more than what stays: it goes at once, however much it is.
+        # Most of the list is removed: drop it in constant time and write the rest again.
         tree = Tree(space, space.renew(argv[1], LIST))
         for element in kept:
             tree.insert(len(tree), element)
@@ -347,7 +348,7 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _few(tree: Tree, start: int, count: int) -> list[bytes]:
-    """Return elements from a position on, or none when one command may not write as many anew."""
+    """Return a range of elements, or an empty list if it is too large for one command to rewrite."""
     try:
         return tree.value_range(start, count) if count <= ITEMS_MAX else []
     except CommandFailed:
@@ -358,7 +359,7 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
 
 
 def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int) -> list[int]:
-    """Return the positions of up to `most` elements of a value, among the first or last `passed` ones."""
+    """Return the positions of up to `most` matches among the first or last `passed` elements."""
     found: list[int] = []
     size = len(tree)
     passed = min(passed, size)
@@ -381,8 +382,7 @@ def _check_passed(count: int, command: bytes, instead: bytes) -> None:
 
 @_list.command("LREM", 4, "1.0.0", "write", "1:RW delete", "key count element")
 def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove the first elements of a value, the last ones with a negative count, or all with 0; return how
-    many."""
+    """Remove count matches of an element (negative: from the end; 0: all), and return how many."""
     count = take_negatable(argv[2])
     tree = find(space, argv[1])
     if tree is None:
@@ -402,7 +402,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LINSERT", 5, "2.2.0", "write denyoom", "1:RW insert", "key BEFORE | AFTER pivot element")
 def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Insert an element beside the first one of a value; return the new length, or -1 when there is none."""
+    """Insert an element before or after a pivot; return the new length, or -1 if the pivot is absent."""
     where = argv[2].upper()
     if where not in (b"BEFORE", b"AFTER"):
         return SYNTAX_ERROR
@@ -428,7 +428,7 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
     "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 )
 def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the position of an element of a value, or several."""
+    """Return the position of one or more matches of an element."""
     rank, count, passed = 1, -1, 0
     for at in range(3, len(argv), 2):
         if at + 1 == len(argv):

@@ -1,4 +1,4 @@
-"""MEMORY: how much a key takes. What the node takes, it says itself."""
+"""MEMORY USAGE. The server answers the subcommands about the node's own memory."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
 _server = Family("server")
 
 _RECORD_BYTES: Final = 64
-"""What a key takes besides its bytes and its value, about."""
+"""The approximate overhead of a key, beyond its name and value."""
 _LEGACY_PAGE_BYTES: Final = 4_096
 """What members before `features.ROBUST` count for each page."""
 MEMORY: Final = (
@@ -36,16 +36,16 @@ MEMORY: Final = (
     ),
 )
 OF_NODE: Final = frozenset(one.name for one in MEMORY if one.level == UNSHARED)
-"""Answered by the node alone, and never in the log."""
+"""The subcommands that the node answers locally; they are never in the log."""
 
 
 def memory(space: Keyspace, argv: list[bytes]) -> Reply:
-    """MEMORY USAGE key [SAMPLES count], as all members answer it."""
+    """Run MEMORY from the log, where all members must give the same reply."""
     return _answer(space, argv, space.level < ROBUST)
 
 
 def unlogged_memory(space: Keyspace, argv: list[bytes]) -> Reply:
-    """The same between entries, where no other member has to agree."""
+    """Run MEMORY as a read outside the log, where no other member has to agree."""
     return _answer(space, argv, False)
 
 
@@ -55,7 +55,7 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         lines = [b"MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
         for subcommand in MEMORY:
             if subcommand.name in OF_NODE:
-                continue  # a ONCE keeps this text, and older members have it without them
+                continue  # a session may store this reply, so it must match that of older members
             lines += [subcommand.name, b"    %b." % subcommand.summary]
         return [Status(line) for line in lines]
     if name != b"USAGE":

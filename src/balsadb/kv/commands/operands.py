@@ -1,4 +1,4 @@
-"""The sets and sorted sets that one command combines, without all of them in memory at once (rule S5)."""
+"""The inputs of a union, intersection or difference, without holding all in memory at once (rule S5)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import Tree
 
 HELD_BYTES_MAX: Final = 256 * 1024
-"""Of the roots that a command keeps. It looks the others up each time; no reply depends on it."""
+"""The most bytes of root pages that a command holds. Others are looked up at each use; no reply depends on
+it."""
 
 
 class Operand:
-    """One collection."""
+    """One input set or sorted set."""
 
     __slots__ = ("_held", "_name", "_space", "count", "kind")
 
@@ -26,7 +27,7 @@ class Operand:
         self._held = Tree(space, collection) if holds else None
 
     def tree(self) -> Tree:
-        """Return its members, to be used and let go."""
+        """Return the tree of members. The caller must not keep it, or the memory bound is lost."""
         if self._held is not None:
             return self._held
         collection = self._space.records.value(self._name)
@@ -35,7 +36,7 @@ class Operand:
 
 
 def find_operands(space: Keyspace, keys: list[bytes], kinds: tuple[int, ...]) -> list[Operand | None]:
-    """Return what keys hold, or None for each that is not there. Raises CommandFailed for another kind."""
+    """Return an operand for each key, None for a missing one. Raises CommandFailed for a wrong type."""
     operands: list[Operand | None] = []
     size = 0
     for key in keys:

@@ -24,7 +24,7 @@ def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
 
 @_pubsub.command("PUBLISH", 3, "2.0.0", "pubsub loading stale fast", "", "channel message", kind=Kind.WRITE)
 def publish(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Send a message to all subscribers of a channel, and return how many of them are at this node."""
+    """Publish a message to a channel, and return the number of its subscribers on this node."""
     return _publish(space, argv, False)
 
 
@@ -38,13 +38,13 @@ def publish(space: Keyspace, argv: list[bytes]) -> Reply:
     kind=Kind.WRITE,
 )
 def spublish(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Send a message to all subscribers of a shard channel, and return how many are at this node."""
+    """Publish a message to a shard channel, and return the number of its subscribers on this node."""
     return _publish(space, argv, True)
 
 
 @_pubsub.command("CONFIG.EVENTS", 2, "0.1.0", "admin no_multi", "", "classes", kind=Kind.WRITE)
 def choose_events(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Internal: let clients hear of some classes of keyspace events from here on."""
+    """Internal: set which classes of keyspace events are published."""
     classes = parse_classes(argv[1])
     if classes is None:
         return SYNTAX_ERROR

@@ -1,7 +1,7 @@
-"""RAFT, the operator's command, and the internal commands behind RAFT DIGEST (rule S8).
+"""RAFT, the operator's command, and the internal commands that implement RAFT DIGEST (rule S8).
 
-A digest is a logged command, so that all replicas compute it of the same state. The front turns
-`RAFT DIGEST` into `RAFT.DIGEST`, a write, and `RAFT DIGEST <index>` into `RAFT.DIGESTAT <index>`, a read.
+A digest goes through the log, so that all replicas compute it over the same state. The frontend turns `RAFT
+DIGEST` into the write `RAFT.DIGEST`, and `RAFT DIGEST <index>` into the read `RAFT.DIGESTAT <index>`.
 """
 
 from __future__ import annotations
@@ -38,9 +38,7 @@ RAISE_LEVEL: Final = b"RAFT.LEVEL"
 
 
 def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.LEVEL level: from here on all members know it (`kv.protocol.features`). The leader alone puts it
-    into
-    the log."""
+    """RAFT.LEVEL level: raise the feature level (`kv.protocol.features`). Only the leader proposes it."""
     former, space.level = space.level, max(space.level, integer(argv[1]) or 0)
     if former < TYPES <= space.level:
         space.sessions.follow_users({user.name: user.born for user in space.users})
@@ -51,8 +49,7 @@ SAY_AHEAD: Final = b"RAFT.AHEAD"
 
 
 def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.AHEAD milliseconds: so far log time is ahead of the true time from here on (rule S6). The leader
-    alone puts it into the log."""
+    """RAFT.AHEAD ms: record how far log time is ahead of real time (rule S6). Only the leader proposes it."""
     space.ahead_ms = integer(argv[1]) or 0
     return OK
 

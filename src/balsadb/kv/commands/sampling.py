@@ -1,4 +1,4 @@
-"""Items by chance: HRANDFIELD, SRANDMEMBER, SPOP, ZRANDMEMBER."""
+"""Random sampling for HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ _TOO_MANY: Final = ErrorReply(b"ERR no more than %d elements are drawn at a time
 
 
 def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
-    """Return how many items are to be drawn, None for a single one, and whether with their values or
-    scores."""
+    """Parse `[count [option]]`: the count, None if absent, and whether the option is given."""
     if len(argv) == 2:
         return None, False
     count = take_negatable(argv[2])
@@ -33,7 +32,7 @@ def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
 def draw(
     space: Keyspace, item_at: Callable[[int], tuple[bytes, Any]], size: int, count: int | None
 ) -> list[tuple[bytes, Any]]:
-    """Return some of `size` items: different ones, or for a negative count any."""
+    """Sample from `size` items: without replacement, or with replacement if `count` is negative."""
     found: list[tuple[bytes, Any]] = []
     total = 0
     for place in _places(space, size, count):

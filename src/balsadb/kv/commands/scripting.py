@@ -1,7 +1,7 @@
-"""EVAL, EVALSHA and SCRIPT.
+"""EVAL, EVALSHA, FCALL and SCRIPT.
 
-A script runs on every node, on an overlay of the store: all that it changes happens, or nothing. That is
-also so when it ends with an error, unlike in Redis, where the changes before the error stay.
+A script runs on every node, on an overlay of the store, so it is atomic. A script that ends with an error
+changes nothing, unlike in Redis, which keeps the changes made before the error.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ NOT_BUSY: Final = ErrorReply(b"NOTBUSY No scripts in execution right now.")
 _NO_DEBUGGER: Final = ErrorReply(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
 _FORMS: Final = Forms(Status, ErrorReply, NullArray, MapReply, SetReply, Pairs, Verbatim)
 _NOTICE: Final = 2
-"""Lines of a lower level are dropped, as by a Redis with its default `loglevel`."""
+"""redis.log drops lines below this level, as Redis does with its default `loglevel`."""
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _NOT_IN_SCRIPT: Final = NOT_IN_SCRIPT
 _collects: Final = gc.isenabled
@@ -69,13 +69,13 @@ READS: Final = 1
 WRITES: Final = 2
 """Values of `Keyspace.scripting`."""
 DIRECT: Final[dict[bytes, Command]] = {}
-"""What a script that may write can always run, by name; `kv.apply.execution` fills it from the table."""
+"""The commands that a writing script may run without checks, by name; filled by `kv.apply.execution`."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
 
 
 class _Exhausted(Exception):
-    """No entry has room for what the script writes."""
+    """The script writes more than the byte budget of a log entry."""
 
 
 class _Commands(Host):
@@ -112,7 +112,8 @@ class _Commands(Host):
         return 0 if isinstance(reply, PublishCount) else reply
 
     def _find(self, name: bytes) -> Command | None:
-        """Look a name up. The very object that the script has for it is found sooner than an equal one."""
+        """Look up a command. The cache is keyed by the script's own string objects, which compare by
+        identity."""
         command = self._known.get(name)
         if command is None and (command := DIRECT.get(name)) is not None:
             self._known[name] = command
@@ -142,16 +143,16 @@ class _Commands(Host):
 
 
 _TRANSACTION_STEPS: Final = 4 * STEPS_MAX
-"""What all scripts of a transaction may take together: no other command can stand between them."""
+"""The step limit for all scripts of a transaction together, since nothing else can run between them."""
 _GARBAGE_STEPS: Final = 4_000
-"""A script of more steps may leave more than 64 KB behind. Python would look for it after 2,000 objects."""
+"""A script with more steps may leave over 64 KB of cyclic garbage; the GC would wait for 2,000 objects."""
 
 
 def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) -> Reply:
-    """Run a program for `EVAL script numkeys key ... argument ...`, or the same with FCALL.
+    """Run a script or function, given the arguments of EVAL or FCALL.
 
-    Tables of it that know themselves are garbage when it ends, and only Python's collector finds them. That
-    rests meanwhile, or it would count them among what stays, and never look again.
+    Lua tables with reference cycles become garbage when the script ends, and only the garbage collector frees
+    them. It is paused meanwhile, or it would promote them to an old generation that it never scans again.
     """
     collects = _collects()
     _stop_collecting()
@@ -183,16 +184,16 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 
 
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
-    """Run a program with this many keys in a transaction that has begun, and commit that unless it fails."""
+    """Run a program with `number` keys in the open transaction `inner`, and commit unless it fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
     except ScriptError as error:
-        space.spent += inner.spent  # the work was done, though in vain
+        space.spent += inner.spent  # discarded work is charged too
         return ErrorReply(error.text)
     except _Exhausted:
-        space.spent = CHANGE_BYTES_MAX + 1  # the work was done, though in vain
+        space.spent = CHANGE_BYTES_MAX + 1  # discarded work is charged too
         return SCRIPT_TOO_LARGE
     finally:
         if space.in_transaction:
@@ -218,7 +219,7 @@ def _time(space: Keyspace, _: list[bytes]) -> Reply:
 
 
 IN_SCRIPTS: Final = {b"PING": _ping, b"ECHO": _echo, b"TIME": _time}
-"""Commands that a node answers, but for scripts."""
+"""Handlers for commands that the server answers locally, for when a script calls them."""
 
 
 def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
@@ -244,11 +245,11 @@ def _fcall(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _LONG_STEPS: Final = 250_000
-"""Some fifty milliseconds."""
+"""A script with more steps, about 50 ms, counts as slow."""
 
 
 def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
-    """Tell whether a command runs a script that has taken long before, or that has not run on this node."""
+    """Tell whether a command runs a script that was slow before or has not yet run on this node."""
     if command.group != b"scripting" or len(argv) < 3 or command.name == b"SCRIPT":
         return False
     if command.name == b"FCALL":
@@ -261,7 +262,7 @@ def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
 
 
 def is_short(scripts: Scripts, word: bytes) -> bool:
-    """Tell whether a word is the text or SHA-1 of a script that has run here, and never for long."""
+    """Tell whether `word` is the source or SHA-1 of a script that has run on this node and was never slow."""
     return scripts.longest(word) <= _LONG_STEPS
 
 
@@ -302,9 +303,10 @@ for _name, _handler, _first, _since, _what in (
 
 
 def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
-    """Return a subcommand of SCRIPT or FUNCTION. Raises CommandFailed in a script, as Redis does: to read a
-    text
-    takes up to seconds, and no price of a command covers that."""
+    """Return a subcommand of SCRIPT or FUNCTION, or raise CommandFailed inside a script, as Redis does.
+
+    Compiling a script can take seconds, which the step cost of a command does not cover.
+    """
     if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
         raise CommandFailed(NOT_IN_SCRIPT)
     return subcommand

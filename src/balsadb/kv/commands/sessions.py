@@ -31,12 +31,12 @@ from balsadb.kv.state.session_record import ONCE_ARGUMENTS, CommandRecord
 from balsadb.kv.state.sessions import Session
 
 LAST: Final = b"!"
-"""Stands behind the `ack` of a command that has waited for as long as it may, and waits no more. Its answer
-is noted: so another attempt under its number, still on its way, takes nothing for a client that is gone."""
+"""A suffix of `ack` that marks the final attempt of a blocking command, after its timeout. Its reply is
+stored, so that an earlier attempt still in flight can't pop an element for a client that is gone."""
 
 
 class Attempt:
-    """One arrival of a command that is to run once."""
+    """One delivery of a command that must run exactly once."""
 
     __slots__ = ("_is_last", "_note", "_sequence", "_session")
 
@@ -47,9 +47,9 @@ class Attempt:
         self._note = note
 
     def begin(self, space: Keyspace, header: list[bytes]) -> Reply:
-        """Look the sequence number up. Unless the command is then `admitted` to run, this is its answer.
+        """Look up the sequence number. Unless the attempt is then `admitted`, the result is its reply.
 
-        `header` is ONCE, id, sequence, ack and more.
+        `header` starts with ONCE, id, sequence and ack.
         """
         self._is_last = header[3].endswith(LAST)
         sequence, ack = integer(header[2]), integer(header[3].removesuffix(LAST))
@@ -69,10 +69,10 @@ class Attempt:
         return self._session is not None
 
     def end(self, space: Keyspace, reply: Reply) -> Reply:
-        """Note that the command ran, and return its reply.
+        """Store the reply in the session, and return it.
 
-        A command for which its entry had no room left did not run, nor has one that is still to wait: the
-        number stays free for the next try.
+        A command that exceeded the entry's budget or that blocks has not run, so its sequence number stays
+        free for a retry.
         """
         assert self._session is not None
         if self._is_last and isinstance(reply, Blocked):
@@ -86,14 +86,14 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """ONCE id sequence ack command [argument ...]."""
     command = argv[ONCE_ARGUMENTS:]
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
-        return EXEC_WITHOUT_MULTI  # the front makes another thing of it where there is a MULTI
+        return EXEC_WITHOUT_MULTI  # after a MULTI the frontend would have sent ONCE_EXEC instead
     attempt = Attempt(space.sessions.newest.note(space.position))
     reply = attempt.begin(space, argv)
     return attempt.end(space, space.inside(space, command, NOT_ONCE)) if attempt.admitted else reply
 
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
-    """Return what to run when the time of a ONCE that waits is over; None for a command without a number."""
+    """Return the final attempt of a blocked ONCE that has timed out; None if the command is not a ONCE."""
     if len(argv[0]) != len(ONCE) or argv[0].upper() != ONCE:
         return None
     return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *argv[ONCE_ARGUMENTS:]]

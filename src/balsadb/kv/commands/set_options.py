@@ -18,12 +18,12 @@ _EXPIRING: Final = {
     b"EXAT": (SECOND_MS, False),
     b"PXAT": (1, False),
 }
-"""Milliseconds of the unit, and whether the time counts from now on."""
+"""For each expiry option: its unit in milliseconds, and whether the time is relative."""
 
 
 @dataclass
 class Options:
-    """What was chosen."""
+    """The parsed options of SET or GETEX."""
 
     absent: bool = False
     """NX."""
@@ -40,17 +40,17 @@ class Options:
     unit_ms: int = 0
     relative: bool = False
     time: bytes | None = None
-    """When the key is to expire, as it was given."""
+    """The unparsed argument of EX, PX, EXAT or PXAT."""
 
     def deadline(self, space: Keyspace, command: bytes) -> int | ErrorReply:
-        """Return when the key is to expire, 0 for never."""
+        """Return the expiry time in log time; 0 means none."""
         if self.time is None:
             return 0
         return positive_deadline(space, self.time, self.unit_ms, self.relative, command)
 
 
 def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
-    """Return the options of SET, or those of GETEX. One may stand twice; the later one counts then."""
+    """Parse the options of SET, or of GETEX. If one is repeated, the last wins."""
     options = Options()
     expiring = b""
     position = 0
@@ -86,7 +86,7 @@ def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
 def positive_deadline(
     space: Keyspace, text: bytes, unit_ms: int, relative: bool, command: bytes
 ) -> int | ErrorReply:
-    """Return the deadline for a time that must be greater than 0, as `SET` and `SETEX` want it."""
+    """Convert a time argument of SET or SETEX, which must be positive, to an expiry time."""
     time = integer(text)
     if time is None:
         return NOT_AN_INTEGER

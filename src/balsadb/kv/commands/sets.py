@@ -1,4 +1,4 @@
-"""Sets: members in the order of their bytes, in one tree without values."""
+"""Commands for sets. A set is one B+-tree of members in byte order, without values."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TOO_MANY_KEYS: Final = ErrorReply(b"ERR Number of keys can't be greater than nu
 
 
 def find(space: Keyspace, key: bytes) -> Tree | None:
-    """Return the set of a key to be read, or None."""
+    """Return a key's set for reading, or None."""
     collection = space.collection(key, SET)
     return None if collection is None else Tree(space, collection)
 
@@ -63,7 +63,7 @@ def sismember(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_set.command("SMISMEMBER", -3, "6.2.0", "readonly fast", "1:RO access", "key member [member ...]")
 def smismember(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return for each of several members 1 if it is there."""
+    """Return 1 or 0 for each member, depending on whether it is in the set."""
     tree = find(space, argv[1])
     return [int(tree is not None and tree.get(member) is not ABSENT) for member in argv[2:]]
 
@@ -92,7 +92,7 @@ def smembers(space: Keyspace, argv: list[bytes]) -> Reply:
     "SMOVE", 4, "1.0.0", "write fast", "1:RW access delete; 2:RW insert", "source destination member"
 )
 def smove(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Bring a member from one set to another; return 1 if it was there."""
+    """Move a member from one set to another; return 1 if it was in the source."""
     source, destination, member = argv[1:]
     tree = find(space, source)
     if tree is None:
@@ -106,19 +106,19 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
         collection = space.own(source, SET)
         Tree(space, collection).pop(member)
         space.settle(source, collection)
-        if target is None or target.get(member) is ABSENT:  # WATCH sees no change otherwise
+        if target is None or target.get(member) is ABSENT:  # an unchanged destination must not trigger WATCH
             Tree(space, space.own(destination, SET)).add(member)
     return 1
 
 
-# ------------------------------------------------------------------ by chance
+# ------------------------------------------------------------- random members
 
 
 @_set.command(
     "SPOP", -2, "1.0.0", "write fast", "1:RW access delete", "key [count]", tips="nondeterministic_output"
 )
 def spop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove members by chance and return them."""
+    """Remove random members and return them."""
     if len(argv) > 3:
         return SYNTAX_ERROR
     count = take_count(argv[2]) if len(argv) == 3 else None
@@ -140,7 +140,7 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
     "SRANDMEMBER", -2, "1.0.0", "readonly", "1:RO access", "key [count]", tips="nondeterministic_output"
 )
 def srandmember(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a member by chance, or several; more than once with a negative count."""
+    """Return one or more random members; a negative count allows repeats."""
     if len(argv) > 3:
         return SYNTAX_ERROR
     count, _ = take_drawing(argv, b"")
@@ -173,7 +173,7 @@ def sscan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _PASSED_BEYOND: Final = 64
-"""Members that are taken to be looked at behind the last one that was wanted."""
+"""When a LIMIT ends an intersection early, a script is charged for this many members past the last match."""
 
 
 def _present(space: Keyspace, keys: list[bytes]) -> list[Operand]:
@@ -202,7 +202,7 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         found += members
         size += sum(len(member) for member in members)
         check_reply(size)
-        if len(found) >= most:  # where this leaf ends must not count for a script
+        if len(found) >= most:  # a script's cost must not depend on where the leaf ends
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
             space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
@@ -274,7 +274,7 @@ def sintercard(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def take_keys(argv: list[bytes]) -> list[bytes]:
-    """Return the keys behind their number, which is the first word."""
+    """Parse `numkeys key [key ...]`, starting at the first argument."""
     number = take_integer(argv[1], _BAD_NUMKEYS)
     if number < 1:
         raise CommandFailed(_BAD_NUMKEYS)
@@ -284,7 +284,7 @@ def take_keys(argv: list[bytes]) -> list[bytes]:
 
 
 def take_limit(argv: list[bytes], start: int) -> int:
-    """Return the limit of an INTERCARD, which stands from a position on, or 0 for none."""
+    """Parse the LIMIT of SINTERCARD or ZINTERCARD from `start` on; 0 means none."""
     limit = 0
     for at in range(start, len(argv), 2):
         if argv[at].upper() != b"LIMIT" or at + 1 == len(argv):
@@ -294,7 +294,7 @@ def take_limit(argv: list[bytes], start: int) -> int:
 
 
 def store(space: Keyspace, key: bytes, members: list[bytes]) -> int:
-    """Let a key be a set of members that are there; return how many."""
+    """Replace a key with a set of distinct members, or delete it if there are none; return how many."""
     space.spend(len(key) + sum(map(len, members)))
     space.drop(key)
     if members:

@@ -1,4 +1,4 @@
-"""SORT: the elements of a list, set or sorted set in another order."""
+"""SORT and SORT_RO, for lists, sets and sorted sets."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
 
 
 def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
-    """Return what a pattern of BY or GET names for an element."""
+    """Resolve a BY or GET pattern for one element."""
     if pattern == b"#":
         return element
     before, star, rest = pattern.partition(b"*")
@@ -58,7 +58,7 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
 
 
 def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
-    """Return what each pattern names for each element."""
+    """Resolve every pattern for every element."""
     check_lookups(len(elements) * len(patterns), b"SORT")
     found: list[bytes | None] = []
     size = 0
@@ -71,14 +71,14 @@ def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) 
 
 
 class _Order:
-    """What SORT asks for."""
+    """The parsed options of SORT."""
 
     def __init__(self, space: Keyspace, words: list[bytes], may_store: bool) -> None:
         self.by: bytes | None = None
-        """Pattern of the keys with what counts; one without a star leaves the order as it is."""
+        """The BY pattern, which names the sort keys. One without `*` disables sorting."""
         self.gets: list[bytes] = []
         self.target: bytes | None = None
-        """Where to store the elements."""
+        """The destination key of STORE."""
         self.start, self.count = 0, -1
         self.backwards = self.alpha = False
         at = 0
@@ -111,7 +111,7 @@ class _Order:
             at += 1
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
-        """Return elements in their order."""
+        """Return the elements sorted."""
         if self.by is not None and b"*" not in self.by:
             return elements[::-1] if self.backwards else elements
         weights = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
@@ -120,9 +120,9 @@ class _Order:
         return [elements[place] for place in places]
 
     def _texts(self, weights: list[bytes | None]) -> list[_Key]:
-        """Return what sorts as texts do, absent ones first; equal ones stay as they are.
+        """Return the sort keys for ALPHA: missing values come first, and ties keep their order.
 
-        They are compared up to a NUL, because Redis leaves them to the C library; but not with STORE.
+        Without STORE, strings are compared only up to a NUL, because Redis uses the C library for that.
         """
         if self.target is None:
             weights = [None if weight is None else weight.partition(b"\0")[0] for weight in weights]
@@ -133,7 +133,7 @@ _Key: TypeAlias = tuple[float, bytes]
 
 
 def _numbers(weights: list[bytes | None], elements: list[bytes]) -> list[_Key]:
-    """Return what sorts as numbers do, and equal ones by their elements."""
+    """Return numeric sort keys, with the element as the tie-breaker."""
     return [
         (0.0 if weight is None else _number(weight), element)
         for weight, element in zip(weights, elements, strict=True)
@@ -141,16 +141,17 @@ def _numbers(weights: list[bytes | None], elements: list[bytes]) -> list[_Key]:
 
 
 def _number(text: bytes) -> float:
-    """Return a number as C reads it: up to a NUL, and behind blanks; nothing at all is 0."""
+    """Parse a number as strtod does: skip leading whitespace and stop at a NUL. An empty string is 0."""
     text = text.partition(b"\0")[0]
     number = parse_score(text.lstrip()) if text else 0.0
-    if number is None or (math.isinf(number) and b"n" not in text.lower()):  # too large, and not `inf`
+    # An overflow, as opposed to a literal `inf`.
+    if number is None or (math.isinf(number) and b"n" not in text.lower()):
         raise CommandFailed(_NO_NUMBER)
     return number
 
 
 def _check_right(space: Keyspace, option: bytes) -> None:
-    """Refuse an option that may read any key to a user without that right."""
+    """Raise unless the user may read all keys, since a BY or GET pattern can name any key."""
     if space.asker is not None and not space.asker.reads_all_keys:
         raise CommandFailed(
             ErrorReply(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option)
@@ -169,7 +170,7 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
-    """Let a key be a list of elements; return how many."""
+    """Replace a key with a list, or delete it if there are no elements; return how many."""
     space.spend(len(key) + sum(len(element) for element in elements))
     space.drop(key)
     if elements:

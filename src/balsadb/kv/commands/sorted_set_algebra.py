@@ -1,5 +1,4 @@
-"""Several sorted sets as one: ZUNION, ZINTER, ZDIFF. Sets take part, too, with a score of 1 for each
-member."""
+"""ZUNION, ZINTER, ZDIFF and their variants. A plain set counts as having a score of 1 for each member."""
 
 from __future__ import annotations
 
@@ -36,13 +35,13 @@ _AGGREGATES: Final[dict[bytes, _Aggregate]] = {b"SUM": _add, b"MIN": min, b"MAX"
 
 
 class _Input:
-    """One of the sorted sets, with its weight."""
+    """One input set with its weight."""
 
     __slots__ = ("operand", "scored", "weight")
 
     def __init__(self, operand: Operand | None) -> None:
         self.operand = operand
-        """None for a key that is not there."""
+        """None if the key does not exist."""
         self.scored = operand is not None and operand.kind == SORTED_SET
         self.weight = 1.0
 
@@ -113,7 +112,7 @@ _HOW: Final = {b"ZUNION": _union, b"ZINTER": _inter, b"ZDIFF": _diff}
 
 
 def _take_keys(argv: list[bytes], at: int, name: bytes) -> list[bytes]:
-    """Return the keys behind their number."""
+    """Parse `numkeys key [key ...]`, starting at `at`."""
     number = take_integer(argv[at])
     if number < 1:
         raise CommandFailed(ErrorReply(b"ERR at least 1 input key is needed for '%b' command" % name))
@@ -125,8 +124,7 @@ def _take_keys(argv: list[bytes], at: int, name: bytes) -> list[bytes]:
 def _combine(
     command: bytes, space: Keyspace, argv: list[bytes], at: int, storing: bool
 ) -> tuple[_Scored, bool]:
-    """Return what the words from a position on ask for, in the order of the scores, and whether with
-    these."""
+    """Run the operation whose `numkeys` is at `at`; return the members by score, and WITHSCORES."""
     name = command.lower() + (b"store" if storing else b"")
     keys = _take_keys(argv, at, name)
     number, words = len(keys), argv[at + 1 + len(keys) :]

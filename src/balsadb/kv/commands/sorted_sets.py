@@ -1,4 +1,4 @@
-"""Sorted sets: members by score, by rank and by name."""
+"""Commands for sorted sets, with access by score, by rank and in lexicographic order."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ _OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"})
 
 
 def find(space: Keyspace, key: bytes) -> SortedSet | None:
-    """Return the sorted set of a key to be read, or None."""
+    """Return a key's sorted set for reading, or None."""
     collection = space.collection(key, SORTED_SET)
     return None if collection is None else SortedSet(space, collection)
 
 
 def own(space: Keyspace, key: bytes) -> tuple[SortedSet, Collection]:
-    """Return the sorted set of a key to be changed."""
+    """Return a key's sorted set for writing, creating it if needed."""
     collection = space.own(key, SORTED_SET, TREES)
     return SortedSet(space, collection), collection
 
 
 def reply_scored(found: list[tuple[bytes, float]], with_scores: bool) -> Reply:
-    """Return members as a command answers them."""
+    """Format members as a reply, with or without their scores."""
     return Pairs(list(found)) if with_scores else [member for member, _ in found]
 
 
@@ -79,8 +79,8 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 
 
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
-    """Do what ZADD does without options."""
-    space.collection(argv[1], SORTED_SET)  # refused before room is taken
+    """Run a ZADD that has no options."""
+    space.collection(argv[1], SORTED_SET)  # raises WRONGTYPE before the budget is charged
     space.spend(sum(len(word) for word in argv))
     ranking, _ = own(space, argv[1])
     added = 0
@@ -200,24 +200,24 @@ for _name, _backwards, _from in (("ZRANK", False, "lowest"), ("ZREVRANK", True, 
 # --------------------------------------------------------------------- ranges
 
 _Bounds = tuple[int, int]
-"""First rank, and how many."""
+"""A range of ranks as start and length."""
 
 
 def _score_bound(word: bytes) -> tuple[float, bool]:
-    """Return a limit of scores, and whether it counts itself."""
+    """Parse a score bound; return the score and whether it is inclusive."""
     exclusive = word[:1] == b"("
     return take_score((word[1:] if exclusive else word) or b"0", _BAD_SCORES), not exclusive
 
 
 def score_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return which ranks have scores between two limits."""
+    """Return the ranks of the members with scores between two bounds."""
     (least, with_least), (most, with_most) = _score_bound(low), _score_bound(high)
     start = ranking.below(least, not with_least)
     return start, max(0, ranking.below(most, with_most) - start)
 
 
 def check_scores(low: bytes, high: bytes) -> None:
-    """Refuse words that are no limits of scores."""
+    """Raise unless both arguments are valid score bounds."""
     _score_bound(low)
     _score_bound(high)
 
@@ -231,26 +231,26 @@ def _name_place(ranking: SortedSet, word: bytes, high: bool) -> int:
 
 
 def check_names(*words: bytes) -> None:
-    """Refuse words that are no limits of names."""
+    """Raise unless all arguments are valid lexicographic bounds."""
     if any(word not in (b"-", b"+") and word[:1] not in (b"[", b"(") for word in words):
         raise CommandFailed(_BAD_NAMES)
 
 
 def name_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return which members stand between two names, by their position among all members."""
+    """Return the positions, in lexicographic order, of the members between two bounds."""
     start = _name_place(ranking, low, False)
     return start, max(0, _name_place(ranking, high, True) - start)
 
 
 class _Range:
-    """What ZRANGE and its older forms ask for."""
+    """A parsed query of ZRANGE or one of its older forms."""
 
     __slots__ = ("backwards", "by", "count", "offset", "start", "stop", "with_scores")
 
     def __init__(
         self, start: bytes, stop: bytes, words: list[bytes], by: bytes = b"", backwards: bool = False
     ) -> None:
-        """With `by` it is an older form, whose name says how."""
+        """`by` is given for the older forms, whose names fix the kind of range and the direction."""
         fixed = by != b""
         self.by, self.backwards = by, backwards
         self.offset, self.count = 0, -1
@@ -295,7 +295,7 @@ class _Range:
         return found[::-1] if self.backwards else found
 
     def reply(self, ranking: SortedSet, command: bytes) -> Reply:
-        """Return what the command answers."""
+        """Run the query and return its reply."""
         if self.with_scores:
             return Pairs(list(self.find(ranking, command)))
         start, count = self._bounds(ranking, command)
@@ -329,7 +329,7 @@ class _Range:
     "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
 )
 def zrange(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the members of some ranks, scores or names."""
+    """Return the members in a rank, score or lexicographic range."""
     asked = _Range(argv[2], argv[3], argv[4:])
     ranking = find(space, argv[1])
     return reply_scored([], asked.with_scores) if ranking is None else asked.reply(ranking, b"ZRANGE")
@@ -370,7 +370,7 @@ for _name, _by, _backwards, _since, _syntax in (
     "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
 )
 def zrangestore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store the members of some ranks, scores or names, and return how many they are."""
+    """Store the members in a rank, score or lexicographic range, and return their number."""
     asked = _Range(argv[3], argv[4], argv[5:])
     if asked.with_scores:
         return SYNTAX_ERROR
@@ -379,7 +379,7 @@ def zrangestore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]]) -> int:
-    """Let a key be a sorted set of members; return how many."""
+    """Replace a key with a sorted set, or delete it if there are no members; return how many."""
     space.spend(len(key) + sum([len(member) + 8 for member, _ in members]))
     space.drop(key)
     if members:
@@ -391,7 +391,7 @@ def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]]) -> in
 
 @_zset.command("ZCOUNT", 4, "2.0.0", "readonly fast", "1:RO access", "key min max")
 def zcount(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many members have scores between two limits."""
+    """Return the number of members in a score range."""
     check_scores(argv[2], argv[3])
     ranking = find(space, argv[1])
     return 0 if ranking is None else score_bounds(ranking, argv[2], argv[3])[1]
@@ -399,7 +399,7 @@ def zcount(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_zset.command("ZLEXCOUNT", 4, "2.8.9", "readonly fast", "1:RO access", "key min max")
 def zlexcount(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many members stand between two names."""
+    """Return the number of members in a lexicographic range."""
     check_names(argv[2], argv[3])
     ranking = find(space, argv[1])
     return 0 if ranking is None else name_bounds(ranking, argv[2], argv[3])[1]
@@ -414,11 +414,11 @@ def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
 
 
 def _cut_out(space: Keyspace, key: bytes, start: int, count: int) -> list[tuple[bytes, float]]:
-    """Take the members of some ranks away, from the end with a negative `start`; return them."""
+    """Remove a range of ranks and return its members. A negative `start` counts from the end."""
     seen = find(space, key)
     assert seen is not None
     start = max(0, len(seen) + start) if start < 0 else start
-    found = seen.by_rank(start, count)  # it may refuse
+    found = seen.by_rank(start, count)  # may raise, so it comes before any change
     ranking, collection = own(space, key)
     ranking.cut_out(start, found)
     space.settle(key, collection)
@@ -427,7 +427,7 @@ def _cut_out(space: Keyspace, key: bytes, start: int, count: int) -> list[tuple[
 
 @_zset.command("ZREMRANGEBYRANK", 4, "2.0.0", "write", "1:RW delete", "key start stop")
 def zremrangebyrank(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove the members of some ranks and return how many they were."""
+    """Remove the members in a rank range, and return their number."""
     start, stop = take_integer(argv[2]), take_integer(argv[3])
     ranking = find(space, argv[1])
     return 0 if ranking is None else _remove(space, argv, *slice_bounds(start, stop, len(ranking)))
@@ -435,7 +435,7 @@ def zremrangebyrank(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_zset.command("ZREMRANGEBYSCORE", 4, "1.2.0", "write", "1:RW delete", "key min max")
 def zremrangebyscore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove the members with scores between two limits and return how many they were."""
+    """Remove the members in a score range, and return their number."""
     check_scores(argv[2], argv[3])
     ranking = find(space, argv[1])
     return 0 if ranking is None else _remove(space, argv, *score_bounds(ranking, argv[2], argv[3]))
@@ -443,7 +443,7 @@ def zremrangebyscore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_zset.command("ZREMRANGEBYLEX", 4, "2.8.9", "write", "1:RW delete", "key min max")
 def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove the members between two names and return how many they were."""
+    """Remove the members in a lexicographic range, and return their number."""
     check_names(argv[2], argv[3])
     ranking = find(space, argv[1])
     if ranking is None:
@@ -460,11 +460,11 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
     return count
 
 
-# ----------------------------------------------------------- ends, and chance
+# ------------------------------------------------------- popping and sampling
 
 
 def pop(space: Keyspace, key: bytes, count: int, lowest: bool) -> list[tuple[bytes, float]]:
-    """Take up to `count` members away from an end of a sorted set that is there."""
+    """Pop up to `count` of the lowest or highest members of an existing sorted set."""
     space.spend(len(key))
     found = _cut_out(space, key, 0 if lowest else -count, count)
     return found if lowest else found[::-1]
@@ -503,7 +503,7 @@ for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
     "numkeys key [key ...] MIN | MAX [COUNT count]",
 )
 def zmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove members from the first sorted set that is there, and return its key with them."""
+    """Pop members from the first non-empty sorted set, and return its key with them."""
     keys, lowest, count = take_mpop(argv, 1, (b"MIN", b"MAX"))
     for key in keys:
         if find(space, key) is not None:
@@ -558,7 +558,7 @@ def bzmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     tips="nondeterministic_output",
 )
 def zrandmember(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a member by chance, or several; more than once with a negative count."""
+    """Return one or more random members; a negative count allows repeats."""
     count, with_scores = take_drawing(argv, b"WITHSCORES")
     ranking = find(space, argv[1])
     found: list[tuple[bytes, float]] = []

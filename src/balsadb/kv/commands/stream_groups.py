@@ -1,4 +1,4 @@
-"""Groups of consumers: making them, what is pending with each consumer, and taking it over."""
+"""Consumer groups of streams: administration, pending entries, and claiming."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ def _own_group(space: Keyspace, key: bytes, name: bytes) -> tuple[Stream, Group]
 
 @_stream.command("XACK", -4, "5.0.0", "write fast", "1:RW update", "key group id [id ...]")
 def xack(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Let entries be pending no more, and return how many of them were."""
+    """Acknowledge entries, and return how many of them were pending."""
     stream = find(space, argv[1])
     if stream is None or stream.find_group(argv[2]) is None:
         return 0
@@ -173,7 +173,7 @@ def xack(space: Keyspace, argv: list[bytes]) -> Reply:
     tips="nondeterministic_output",
 )
 def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Tell what was delivered to a group and not acknowledged."""
+    """Describe the entries that were delivered to a group and not acknowledged."""
     words, idle_ms = argv[3:], 0
     if words and not 3 <= len(words) <= 6:
         return SYNTAX_ERROR
@@ -231,7 +231,7 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
     tips="nondeterministic_output",
 )
 def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Let entries that are pending for long be those of another consumer, and return them."""
+    """Transfer idle pending entries to another consumer, and return them."""
     stream = find(space, argv[1])
     if stream is None or stream.find_group(argv[2]) is None:
         return no_group(argv[1], argv[2])
@@ -284,7 +284,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         former = group.pending.get(id)
         fields = stream.entries.get(id)
         if fields is ABSENT:
-            group.acknowledge(id)  # it was deleted
+            group.acknowledge(id)  # the entry was deleted from the stream
             continue
         if former is ABSENT and not force:
             continue
@@ -299,7 +299,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
-    """Refuse to claim entries that no reply could hold."""
+    """Raise if the claimed entries would exceed the reply limit, before anything changes."""
     stream, size = find(space, key), 0
     if stream is not None:
         for id in ids:
@@ -317,7 +317,7 @@ def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
     tips="nondeterministic_output",
 )
 def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Do what XCLAIM does with the next entries that are pending for long; return where to go on, too."""
+    """Claim the next idle pending entries as XCLAIM does, and return them with a cursor."""
     idle_ms = max(0, take_integer(argv[4], ErrorReply(b"ERR Invalid min-idle-time argument for XAUTOCLAIM")))
     bounds = take_interval(argv[5], b"+")
     count, just_id, at = 100, False, 6

@@ -1,4 +1,4 @@
-"""XINFO: what tools want to know of streams, groups and consumers."""
+"""XINFO: introspection of streams, consumer groups and consumers."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ XINFO: Final = (
     ),
 )
 _SHOWN: Final = 10
-"""Entries that FULL shows of each list when nothing else is said."""
+"""The default COUNT of XINFO STREAM FULL."""
 
 
 def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -122,7 +122,7 @@ def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
 
 
 def _lag(stream: Stream, plain: list[Any]) -> Reply:
-    """Return how many entries a group has not read, or None where deleted ones are among them."""
+    """Return how many entries a group has not read, or None if deletions make that unknown."""
     if plain[READ] >= 0 and not stream.has_gaps(plain[DELIVERED]):
         return stream.added - int(plain[READ])
     read = stream.count_up_to(plain[DELIVERED])
@@ -169,7 +169,7 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
 
 
 def _date(space: Keyspace, log_time_ms: int) -> int:
-    """Return the true time at a moment of log time."""
+    """Convert log time to Unix time."""
     return max(0, log_time_ms - space.ahead_ms)
 
 

@@ -1,4 +1,4 @@
-"""XREAD and XREADGROUP, which may wait for an entry."""
+"""XREAD and XREADGROUP, which can block until an entry arrives."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NOT_IN_XREAD: Final = ErrorReply(
 
 
 def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
-    """Refuse to work with a group that is not there."""
+    """Return the error reply for a missing key or consumer group."""
     return ErrorReply(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
 
 
@@ -57,7 +57,7 @@ def _meaningless(id: bytes) -> ErrorReply:
 
 
 class _Reading:
-    """The words of XREAD and XREADGROUP."""
+    """The parsed arguments of XREAD or XREADGROUP."""
 
     __slots__ = ("block_ms", "consumer", "count", "group", "ids", "keys", "no_ack", "room")
 
@@ -66,7 +66,7 @@ class _Reading:
         self.group: bytes | None = None
         self.consumer = b""
         self.room = REPLY_BYTES_MAX
-        """Bytes that the reply can still take, of all streams together."""
+        """The bytes left under the reply limit, shared by all streams."""
         self.keys: list[bytes] = []
         self.ids: list[bytes] = []
         at = 1
@@ -75,7 +75,7 @@ class _Reading:
         self._check(space, argv[0], grouped)
 
     def next_entries(self, stream: Stream, start: bytes) -> list[Entry]:
-        """Return the entries from an id on that are asked for and fit into the reply."""
+        """Return up to COUNT entries from `start` on, as many as fit into the reply."""
         entries = stream.between(start, LAST, self.count, partly=True) if self.room > 0 else []
         for place, entry in enumerate(entries):
             self.room -= weight(entry[1])
@@ -84,7 +84,7 @@ class _Reading:
         return entries
 
     def _check(self, space: Keyspace, name: bytes, grouped: bool) -> None:
-        # Not in `__init__`: there the compiler takes it for certain that the group is still None.
+        # Separate from `__init__`, where mypyc would infer that `group` is still None.
         if grouped and self.group is None:
             raise CommandFailed(_NO_GROUP)
         if self.block_ms >= 0 and space.scripting:
@@ -128,7 +128,7 @@ class _Reading:
     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 )
 def xread(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the entries of streams behind some ids, or wait for one."""
+    """Return the entries of streams after the given ids, or block until there is one."""
     asked = _Reading(space, argv, False)
     found: list[tuple[Reply, Reply]] = []
     ids: list[bytes] = []
@@ -152,7 +152,7 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _special_id(stream: Stream | None, word: bytes) -> bytes:
-    """Return behind which id `$` begins, new entries alone, or `+`, the newest one that is there."""
+    """Return the id after which to read for `$` (only new entries) or `+` (the last existing entry)."""
     if stream is None:
         return FIRST
     if word == b"+" and len(stream):
@@ -169,7 +169,7 @@ def _special_id(stream: Stream | None, word: bytes) -> bytes:
     "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 )
 def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return new entries of streams for a consumer of a group, or what is pending with it, or wait."""
+    """Return new or pending entries for a consumer of a group, or block until there is one."""
     asked = _Reading(space, argv, True)
     assert asked.group is not None
     for key, word in zip(asked.keys, asked.ids, strict=True):
@@ -196,7 +196,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -> tuple[Stream, Group]:
-    """Return a group that is there, to be changed; without `changes` that is about the consumer alone."""
+    """Return an existing group for writing. Without `changes`, WATCH and blocked clients see no change."""
     stream = own(space, key) if changes else Stream(space, space.own_unseen(key))
     assert name is not None
     group = stream.find_group(name)
@@ -205,7 +205,7 @@ def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -
 
 
 def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | None:
-    """Deliver new entries; None when there are none. Then nothing changes but when the consumer was seen."""
+    """Deliver new entries. If there are none, only update the consumer's seen time and return None."""
     stream, group = _own_group(space, key, asked.group, False)
     consumer = group.take_consumer(asked.consumer, space.log_time_ms)
     consumer[SEEN] = space.log_time_ms
@@ -223,7 +223,7 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
 
 
 def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) -> list[Reply] | None:
-    """Return what is pending with a consumer behind an id; None when the reply has room for none of it."""
+    """Return a consumer's pending entries after an id; None if not even one fits into the reply."""
     stream, group = _own_group(space, key, asked.group, False)
     group.take_consumer(asked.consumer, space.log_time_ms)[SEEN] = space.log_time_ms
     replies: list[Reply] = []

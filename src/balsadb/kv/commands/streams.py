@@ -1,4 +1,4 @@
-"""Streams: what concerns their entries."""
+"""Commands for the entries of streams."""
 
 from __future__ import annotations
 
@@ -57,13 +57,13 @@ _TOP_SMALLER: Final = ErrorReply(b"ERR The ID specified in XSETID is smaller tha
 
 
 def find(space: Keyspace, key: bytes) -> Stream | None:
-    """Return the stream of a key to be read, or None."""
+    """Return a key's stream for reading, or None."""
     collection = space.collection(key, STREAM)
     return None if collection is None else Stream(space, collection)
 
 
 def own(space: Keyspace, key: bytes) -> Stream:
-    """Return the stream of a key to be changed, a new one if need be."""
+    """Return a key's stream for writing, creating it if needed."""
     is_new = space.collection(key, STREAM) is None
     collection: Collection = space.own(key, STREAM)
     if is_new:
@@ -72,7 +72,7 @@ def own(space: Keyspace, key: bytes) -> Stream:
 
 
 def take_id(word: bytes, missing: int = 0) -> bytes:
-    """Return the id that a word stands for."""
+    """Parse a stream id; `missing` is the sequence number if it has none."""
     id = parse_id(word, missing)
     if id is None:
         raise CommandFailed(BAD_ID)
@@ -80,19 +80,19 @@ def take_id(word: bytes, missing: int = 0) -> bytes:
 
 
 def show_entries(found: list[Entry]) -> list[Reply]:
-    """Return entries as clients see them."""
+    """Format entries for a reply."""
     return [[show_id(id), list(fields)] for id, fields in found]
 
 
 class _Options:
-    """What stands before the id of an XADD, or behind the key of an XTRIM."""
+    """The options of XADD, which precede the id, or of XTRIM."""
 
     __slots__ = ("_about", "_limit", "_max_length", "_min_id", "makes", "next")
 
     def __init__(self, argv: list[bytes], adds: bool) -> None:
         self._max_length, self._min_id, self._limit, self._about = -1, b"", -1, False
         self.makes = True
-        """Whether there may be a new stream."""
+        """False with NOMKSTREAM."""
         at = 2
         while at < len(argv):
             option, more = argv[at].upper(), at + 1 < len(argv)
@@ -132,11 +132,11 @@ class _Options:
 
     @property
     def trims(self) -> bool:
-        """Tell whether entries are to go."""
+        """Tell whether MAXLEN or MINID was given."""
         return self._max_length >= 0 or bool(self._min_id)
 
     def count(self, stream: Stream, id: bytes = b"") -> int:
-        """Return how many entries go, when there will be one more with an id."""
+        """Return how many entries to trim, counting an entry with `id` that is about to be added."""
         more = int(bool(id))
         if self._max_length >= 0:
             count = max(0, len(stream) + more - self._max_length)
@@ -159,7 +159,7 @@ class _Options:
     tips="nondeterministic_output",
 )
 def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add an entry and return its id, which is made of log time."""
+    """Append an entry and return its id; automatic ids come from log time."""
     options = _Options(argv, True)
     at = options.next
     fields = argv[at + 1 :]
@@ -183,7 +183,7 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _wanted_id(word: bytes) -> tuple[int, int]:
-    """Return both numbers of an id that a client gives; -1 stands for a second one to be chosen."""
+    """Parse an explicit id into time and sequence number; the latter is -1 for `*`."""
     if word.endswith(b"-*"):
         return split_id(take_id(word[:-2]))[0], -1
     return split_id(take_id(word))
@@ -249,7 +249,7 @@ def xdel(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
-    """Return the bounds of a range, both included; None when nothing can be between them."""
+    """Parse an id range into inclusive bounds; None if it is empty."""
     start = FIRST if first == b"-" else LAST if first == b"+" else take_id(first.removeprefix(b"("), 0)
     end = LAST if last == b"+" else FIRST if last == b"-" else take_id(last.removeprefix(b"("), PART_MAX)
     if first[:1] == b"(":

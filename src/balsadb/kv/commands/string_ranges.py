@@ -1,4 +1,4 @@
-"""Parts of strings."""
+"""GETRANGE and SETRANGE: substrings by byte offset."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     piece = argv[3]
     if not piece:
         return len(value)
-    if offset + len(piece) > VALUE_BYTES_MAX:  # before the memory for it is taken
+    if offset + len(piece) > VALUE_BYTES_MAX:  # checked before the padding is allocated
         return VALUE_TOO_LONG
     value = value[:offset].ljust(offset, b"\0") + piece + value[offset + len(piece) :]
     return space.update(argv[1], value, former) or len(value)

@@ -32,7 +32,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         former: Record | None = space.string(key)
         old = space.value(key)
     else:
-        former = space.header(key)  # of whatever type: it goes
+        former = space.header(key)  # SET overwrites a value of any type
     if (
         (options.absent and former is not None)
         or (options.present and former is None)
@@ -83,7 +83,7 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
     """APPEND key value."""
     former = space.string(argv[1])
     if former is not None and len(former[0]) + len(argv[2]) > VALUE_BYTES_MAX:
-        return VALUE_TOO_LONG  # before megabytes are copied, which nothing would count
+        return VALUE_TOO_LONG  # checked early: the copy of a failed APPEND is not charged
     value = argv[2] if former is None else former[0] + argv[2]
     return space.update(argv[1], value, former) or len(value)
 
@@ -104,7 +104,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         try:
             value = space.value(key)
         except CommandFailed:
-            value = None  # it holds something else
+            value = None  # MGET returns nil for a key of another type
         values.append(value)
         if value is not None:
             size += len(value)

@@ -1,4 +1,4 @@
-"""What containers such as XGROUP and SCRIPT have in common."""
+"""Subcommand lookup and HELP for container commands such as XGROUP and SCRIPT."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from balsadb.kv.protocol.reply import Reply, Status
 
 
 def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes:
-    """Return the name of the subcommand that is asked for. Raises CommandFailed when it does not fit."""
+    """Return the subcommand's name. Raises CommandFailed if it is unknown or its arity is wrong."""
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     found = next((one for one in subcommands if one.name == name), None)
     container = argv[0].upper()
@@ -23,7 +23,7 @@ def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes
 
 
 def help_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> Reply:
-    """Answer HELP."""
+    """Return the reply to a container's HELP."""
     lines = [argv[0].upper() + b" <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     for subcommand in subcommands:
         lines += [subcommand.name, b"    %b." % subcommand.summary]

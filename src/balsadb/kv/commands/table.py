@@ -1,6 +1,6 @@
-"""The table of all commands, and the ways into it.
+"""The command table.
 
-One table feeds the front's checks, the state machine, COMMAND, and the documentation's list of commands.
+It is the one source for the frontend's checks, the state machine, COMMAND, and the command reference.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ COMMANDS: Final[dict[bytes, Command]] = {
 """Every command by its name in upper case."""
 
 _BY_NAME: Final = {**COMMANDS, **{name.lower(): command for name, command in COMMANDS.items()}}
-# Clients write names in upper or in lower case; both are found without changing them first.
+# Clients send names in upper or lower case; both are found without converting them.
 
 
 def lookup(name: bytes) -> Command | None:

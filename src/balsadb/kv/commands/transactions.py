@@ -1,7 +1,7 @@
-"""MULTI, EXEC, DISCARD: the connection queues commands; an EXEC is one log entry's flat transaction.
+"""MULTI, EXEC, DISCARD and WATCH. The connection queues the commands, and EXEC puts them into one log entry.
 
-WATCH reads the versions of its keys; the connection keeps them, and they go into the log with the EXEC, which
-compares them when it is applied (rule S7). So nothing of a WATCH lives on any node but the client's own.
+WATCH reads the versions of its keys and the connection keeps them. They go into the log with the EXEC, which
+compares them when it is applied (rule S7). So only the client's own node has any state for a WATCH.
 """
 
 from __future__ import annotations

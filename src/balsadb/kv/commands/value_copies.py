@@ -1,4 +1,4 @@
-"""A second copy of a value, whatever it is, for another key or another database."""
+"""Deep copies of a value of any type, for COPY and MOVE."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TOO_LARGE: Final = ErrorReply(
 
 
 def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
-    """Copy a key with its deadline; False: it is not there, or the other one is and `replace` is False."""
+    """Copy a key with its expiry time. False if it is missing, or the target exists without `replace`."""
     record = space.get(key)
     if record is None:
         return False
@@ -39,10 +39,9 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
 
 
 def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
-    """Return the same value for a key of a database, with pages of its own. Raises CommandFailed when that is
-    too much."""
+    """Return a copy with its own pages for a key of `database`. Raises CommandFailed if it is too large."""
     pages = _pages(space, value) if isinstance(value, Collection) else []
-    # The key is written with a hint at its deadline, and MOVE removes the other one afterwards.
+    # Budget for three key names: the new record, its expiry index entry, and the key that MOVE then deletes.
     space.check_room(to, 3 * len(to) + space.rewritten_bytes(value))
     if not isinstance(value, Collection) or not pages:
         return value

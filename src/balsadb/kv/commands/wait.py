@@ -1,4 +1,4 @@
-"""The words of WAIT and WAITAOF, which a node answers without the log."""
+"""Parses WAIT and WAITAOF, which a node answers without a log entry."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ _BAD_LOCAL: Final = ErrorReply(b"ERR value is out of range, must be between 0 an
 
 
 class Copies:
-    """What a WAIT or WAITAOF asks for. Raises CommandFailed for nonsense."""
+    """The parsed arguments of WAIT or WAITAOF. Raises CommandFailed if they are invalid."""
 
     __slots__ = ("files", "local", "others", "timeout_ms")
 
     def __init__(self, argv: list[bytes]) -> None:
         self.files = len(argv[0]) > len(b"WAIT")
-        """True for WAITAOF, which tells this node's disk from the others'."""
+        """True for WAITAOF, which counts this node's disk separately from the other nodes'."""
         if len(argv) != 3 + self.files:
             raise CommandFailed(wrong_arity(argv[0]))
         self.local = take_integer(argv[1], _BAD_LOCAL) if self.files else 0
@@ -29,4 +29,4 @@ class Copies:
         if self.others > NODES_MAX:
             raise CommandFailed(NOT_POSITIVE)
         self.timeout_ms = take_timeout_ms(argv[-1])
-        """0 for ever."""
+        """The timeout; 0 means forever."""
