@@ -1,15 +1,15 @@
 """Which processes may apply entries, and when a command that raises is skipped (rule S9).
 
-A node answers clients as soon as it has applied an entry, without waiting for others. So a command may be
-skipped only if no process can have applied it, including those that are unreachable or gone. The log keeps
-track of that: the leader *admits* each process by an entry, and a process applies nothing that could still be
-skipped unless it is admitted. An admission ends in one of two ways:
+A node answers clients as soon as it has applied an entry, without waiting for other nodes. So a command may
+be skipped only if no process can have applied it, including unreachable and dead ones. The log tracks this:
+the leader *admits* each process with an entry, and only an admitted process applies entries that could still
+be skipped. An admission ends in one of two ways:
 
-    the process returns it      and says how far it has got: `floor` rises to there
-    it is silent or restarted   it may have applied all that was in the log: `floor` rises to the end
+* The process gives it up and reports the last entry it applied. `floor` rises to that entry.
+* The process goes silent or restarts. It may have applied the whole log, so `floor` rises to the log's end.
 
-An entry above `floor` has not been applied anywhere when no process is admitted. If a majority has failed at
-it, the leader appends the *verdict* to skip the command, and admits the processes again.
+While no process is admitted, an entry above `floor` has not been applied anywhere. If it has failed on a
+majority, the leader appends a *verdict* to skip the command, and admits the processes again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Entry, Index, NodeId
 
 VERDICTS_MAX: Final = 8
-"""Commands of one entry that are skipped one by one, with a rollback each. The next verdict skips all."""
+"""Commands of one entry that are skipped individually, at one rollback each. The next verdict skips all."""
 
 
 class Admission(msgspec.Struct, frozen=True, array_like=True):
@@ -37,31 +37,31 @@ class Admission(msgspec.Struct, frozen=True, array_like=True):
     node: NodeId
     boot: int
     index: Index
-    """Of the entry that has admitted it."""
+    """Index of the entry that admitted the process."""
 
 
 class Appliers(msgspec.Struct, frozen=True, array_like=True):
-    """The payload of a NOOP entry. The newest one that is committed is in force."""
+    """The admitted processes, as the payload of a NOOP entry. The latest committed one is in force."""
 
     floor: Index
     """A process that is no longer admitted may have applied the entries up to here."""
     admitted: tuple[Admission, ...] = ()
     skipped: Index = 0
-    """The entry that this one has a verdict about; 0 for none."""
+    """Index of the entry that this verdict applies to; 0 if there is no verdict."""
     positions: tuple[int, ...] = ()
-    """What of it is to be skipped (`kv.state.faults`), in addition to what earlier verdicts have said."""
+    """Positions to skip in entry `skipped` (`kv.state.faults`), in addition to those of earlier verdicts."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Appliers)
 
 
 def encode_appliers(appliers: Appliers) -> bytes:
-    """Return the payload of their entry."""
+    """Encode `appliers` as the payload of a NOOP entry."""
     return msgspec.msgpack.encode(appliers)
 
 
 def decode_appliers(payload: bytes) -> Appliers:
-    """Return what `encode_appliers` has encoded. Raises LocalFault for anything else."""
+    """Decode the output of `encode_appliers`. Raises LocalFault if it is malformed."""
     try:
         return _DECODER.decode(payload)
     except msgspec.MsgspecError as error:
@@ -69,7 +69,7 @@ def decode_appliers(payload: bytes) -> Appliers:
 
 
 def verdicts_in(entries: Iterable[Entry]) -> dict[Index, tuple[int, ...]]:
-    """Return for each entry that some of these have a verdict about what of it is to be skipped."""
+    """Collect the verdicts in `entries`, as a map from entry index to the positions to skip."""
     skips: dict[Index, tuple[int, ...]] = {}
     for entry in entries:
         found = decode_appliers(payload_of(entry))
@@ -79,7 +79,7 @@ def verdicts_in(entries: Iterable[Entry]) -> dict[Index, tuple[int, ...]]:
 
 
 def majority_failed(reports: Mapping[NodeId, ApplyReport], halves: Halves) -> Index:
-    """Return the entry at which a majority of the voters has failed, or 0."""
+    """Return the index of the entry that has failed on a majority of the voters, or 0."""
     for index in sorted({report.failed for report in reports.values()} - {0}):
         if is_quorum_of(halves, [node for node, report in reports.items() if report.failed == index]):
             return index
@@ -96,12 +96,12 @@ def revise(
 ) -> Appliers:
     """Return the appliers that a leader would append at `index`.
 
-    `reports` are those of the nodes that are not `silent`, as far as they have come. `failed` is the entry at
-    which a majority waits for one more verdict, or 0; with `may_force` an operator wants that whatever a
-    process that is gone may have applied.
+    `reports` holds the reports received from nodes that are not `silent`. `failed` is the entry for which a
+    majority awaits another verdict, or 0. `may_force` means that an operator wants it skipped even though a
+    dead process may have applied it.
     """
     floor, admitted = current.floor, []
-    # A silent process may yet come back and say that it has failed, too.
+    # A silent process may still come back and report the same failure.
     patient = any(report.failed > floor for report in reports.values())
     for one in current.admitted:
         report = reports.get(one.node)
@@ -118,7 +118,7 @@ def revise(
     elif failed > floor and not admitted:
         positions = _what_to_skip(waiting)
     elif failed > floor:
-        return Appliers(floor, tuple(admitted))  # one more process would be one more to wait for
+        return Appliers(floor, tuple(admitted))  # admitting another process would delay the verdict
     known = {one.node for one in admitted}
     for node, report in reports.items():
         goes_on = not report.failed or (bool(positions) and report.failed == failed)
@@ -129,7 +129,10 @@ def revise(
 
 
 def _what_to_skip(waiting: list[ApplyReport]) -> tuple[int, ...]:
-    """Return where most nodes have failed; after many verdicts more, and nothing when nothing has helped."""
+    """Return the position that failed on most nodes.
+
+    After `VERDICTS_MAX` verdicts, skip all commands, then expiry as well, and then give up.
+    """
     verdicts = waiting[0].verdicts
     if verdicts == VERDICTS_MAX:
         return (ALL_COMMANDS,)

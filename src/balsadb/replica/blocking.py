@@ -1,4 +1,4 @@
-"""Runs blocked commands again when an entry has brought something for them: BLPOP and the like."""
+"""Retries blocking commands such as BLPOP when an entry changes a key that they wait for."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _WRITE: Final = RequestKind.WRITE
 
 
 class BlockedCommands:
-    """Decides which commands wait, and when they run again; `Waiters` knows for which keys they wait."""
+    """Decides which commands block and when they are retried. `Waiters` indexes them by key."""
 
     def __init__(
         self,
@@ -37,12 +37,12 @@ class BlockedCommands:
         self._waiters = waiters
         self._requests = requests
         self._proposals = proposals
-        """Where writes go to run again."""
+        """Blocked writes are retried through the log."""
         self._due = due
-        """Where reads go: what is applied is committed, so no leader has to confirm it."""
+        """Blocked reads are retried here: applied entries are committed, so no ReadIndex is needed."""
 
     def answer(self, request: Request, replies: list[Reply], now_ms: int) -> None:
-        """Finish a request that may wait and whose commands have run, unless it does."""
+        """Handle the replies of a blocking request: finish it, or block it if it found nothing."""
         last = replies[-1] if replies else None
         if request.leaving and isinstance(last, Blocked):
             self._requests.finish(request, [*replies[:-1], last.otherwise])
@@ -50,10 +50,10 @@ class BlockedCommands:
             waiter = self._waiters.find(request)
             self._requests.finish(request, replies)
             if waiter is not None and type(replies[-1]) is ErrorReply:
-                self.wake(waiter.names)  # it has taken nothing, so there is something for the next one
+                self.wake(waiter.names)  # it consumed nothing, so wake the next waiter
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
-        """Let a request wait when its command found nothing; False: it is answered."""
+        """Block a request whose command found nothing. Return False if it can be answered instead."""
         machine = self._machine
         waiter = self._waiters.find(request)
         if reply is WRONG_TYPE and waiter is not None and self._was_too_late(waiter):
@@ -68,8 +68,8 @@ class BlockedCommands:
             waiter = self._waiters.park(request, awaited, machine.names_of(awaited), reply, now_ms)
         else:
             self._waiters.park_again(waiter, reply)
-        # What follows it in its entry may have brought something, or taken away what it needs, and that was
-        # not noted.
+        # Later commands of the same entry may have added data, or removed something that the command needs,
+        # before this waiter was registered.
         awaited = waiter.awaited
         self.wake(
             [
@@ -82,13 +82,13 @@ class BlockedCommands:
         return True
 
     def _was_too_late(self, waiter: Waiter) -> bool:
-        """Tell whether something else has taken the place of what a command was to get when it ran again."""
+        """Tell whether a value of another type replaced the data that woke a command before its retry."""
         awaited = waiter.awaited
         kinds = [self._machine.offer(name)[0] for name in waiter.names]
         return not (awaited.needed or awaited.once or awaited.kind in kinds)
 
     def wake(self, names: Iterable[bytes]) -> None:
-        """Run those commands again that wait for records that were changed."""
+        """Retry the commands that are blocked on these changed storage keys."""
         for name in names:
             if name not in self._waiters.by_name:
                 continue
@@ -103,29 +103,28 @@ class BlockedCommands:
                     self._due.append(request)
 
     def _skip_others(self, request: Request, reply: Blocked, index: int) -> None:
-        """Let a CHANGES that has slept go on behind an index: no change up to there has woken it.
+        """Advance the revision of a blocked CHANGES to `index`, since no change up to there has woken it.
 
-        Otherwise it would look at the changes of all other keys, or hear that they are not kept any more.
+        Otherwise it would scan the changes of all other keys, or find that they are no longer retained.
         """
         argv, since = request.commands[0], reply.since[0]
         if since < index and self._machine.has_followed(since) and awaited_by(argv, 0).prefix is not None:
             request.commands = [[*argv[:-1], b"%d" % index]]
 
     def wake_following(self, changes: Sequence[Change]) -> None:
-        """Run the commands again that follow the changes of these keys, by their prefix."""
+        """Retry the CHANGES commands whose prefix matches one of the changed keys."""
         self.wake(self._waiters.following(changes))
 
     def wake_all(self) -> None:
-        """Run all commands again that may find something, since other records stand for their keys."""
+        """Recheck all blocked commands, because their keys now map to other storage keys."""
         self._waiters.rename(self._machine.names_of)
         self.wake(list(self._waiters.by_name))
 
     def end_waits(self, now_ms: int, deadline_ms: int) -> None:
-        """Answer the commands whose time is over. The last attempt of some goes through the log, until
-        `deadline_ms`."""
+        """Time out blocked commands. Some make a last attempt through the log, due by `deadline_ms`."""
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:
-                request.leaving = True  # it runs once more, so that its answer is as of now
+                request.leaving = True  # run it once more, so that its reply is current
                 self._skip_others(request, blocked, self._machine.applied_index)
                 self._due.append(request)
             elif (last := last_attempt(request.commands[0])) is None:

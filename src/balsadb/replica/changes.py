@@ -1,8 +1,8 @@
-"""What operators ask of the cluster itself: other members, or another leader (rule M2).
+"""Membership changes and leadership transfers that operators request (rule M2).
 
-A request is put to the leader by a Raft message, wherever it is, and again when no answer comes. Whether it
-was carried out is seen in the configurations that this node applies and not in the answer: that may be lost,
-and a leader may lose what it has begun. So every outcome is certain in the end, or said to be open.
+A request goes to the leader as a Raft message, and is resent if no response comes. Success is read from the
+configurations that this node applies, not from the response: the response may be lost, and a leader may lose
+a change that it has started. So every outcome is either certain or reported as unknown.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from balsadb.replica.request import Command, Request
 from balsadb.util.address import format_address, parse_address
 
 PAUSE_MS: Final = 50
-"""Pause before a request that could not begin is put again."""
+"""Delay before retrying a request that the leader could not start."""
 LAST_WORD_MS: Final = 200
-"""This long before its deadline a request is no longer repeated: its outcome would be open."""
+"""Retries stop this long before the deadline, because a late one would leave the outcome unknown."""
 NODES_MAX: Final = 16
-"""Nodes in one change; more are a typing error."""
+"""Maximum number of nodes in one change; more are assumed to be a typo."""
 NODE_ID_MAX: Final = 65_535
-"""As `server.config` has it."""
+"""Must match the limit in `server.config`."""
 
 SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
@@ -44,7 +44,7 @@ NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadl
 
 @dataclass
 class Wish:
-    """What is to be."""
+    """A requested membership change or leadership transfer."""
 
     add: tuple[Member, ...] = ()
     remove: tuple[NodeId, ...] = ()
@@ -52,16 +52,16 @@ class Wish:
     successor: NodeId = NO_NODE
 
     def done(self, now: Configuration) -> bool:
-        """Tell whether the members are as wished, and nothing is under way any more."""
+        """Tell whether `now` has the requested members and has left joint consensus."""
         entered = all(member.id in now.voters for member in self.add)
         return entered and set(self.remove) <= set(now.removed) and not now.outgoing
 
     def led_by(self, leader: NodeId, former: NodeId) -> bool:
-        """Tell whether a handover from `former` has led to what was wished."""
+        """Tell whether `leader` is an acceptable result of a leadership transfer from `former`."""
         return leader == self.successor if self.successor else leader != former
 
     def begun(self, now: Configuration) -> bool:
-        """Tell whether it is under way."""
+        """Tell whether `now` shows the change as started."""
         coming, going = {*now.promote, *now.voters}, {*now.retire, *now.removed}
         if now.outgoing:
             going |= set(now.outgoing) - set(now.voters)
@@ -115,27 +115,29 @@ def _address(word: bytes) -> str:
 
 
 class _Pending:
-    """A wish that has no outcome yet."""
+    """A change request that has no outcome yet."""
 
     def __init__(self, request: Request, wish: Wish, leader: NodeId) -> None:
         self.request = request
         self.wish = wish
         self.leader = leader
-        """The leader when it came: a handover has succeeded when another node leads."""
+        """The leader when the request arrived: a transfer has succeeded once another node leads."""
         self.next_ms = 0
-        """When it is put to the leader (again)."""
+        """When to send or resend it to the leader."""
         self.open: set[int] = set()
-        """Numbers of the times it was put to a leader that may have begun it, for all we know. The answer to
-        one says nothing about the others (rule P1): it may be the change itself that is in the way of its
-        repetition."""
+        """Numbers of the attempts that a leader may have started.
+
+        The response to one says nothing about the others (rule P1): a retry may be rejected because the first
+        attempt is in progress.
+        """
         self.begun = False
-        """True once a committed configuration shows it."""
+        """True once a committed configuration shows the change."""
         self.reason = ""
-        """Why the leader could not begin it."""
+        """Why the leader could not start the change."""
 
 
 class Changes:
-    """The wishes that were made on this node."""
+    """The pending change requests of this node's clients."""
 
     def __init__(self, node: Node, resend_ms: int) -> None:
         self._node = node
@@ -149,7 +151,7 @@ class Changes:
         return not self._pending
 
     def add(self, request: Request) -> ErrorReply | None:
-        """Take a request; returns at once why it makes no sense, or None."""
+        """Queue a request. Return an error reply if it is malformed, else None."""
         wish = parse(request.commands[0])
         if isinstance(wish, ErrorReply):
             return wish
@@ -157,7 +159,7 @@ class Changes:
         return None
 
     def go_on(self, now_ms: int, configuration: Configuration) -> Iterator[tuple[Request, Reply]]:
-        """Put to the leader what has to be put, and return what has an outcome."""
+        """Send the requests that are due to the leader, and yield those that have an outcome."""
         for pending in self._pending.copy():
             reply = self._look(pending, now_ms, configuration)
             if reply is None and pending.request.deadline_ms <= now_ms:
@@ -196,7 +198,7 @@ class Changes:
         return None
 
     def answered(self, response: ChangeResponse, now_ms: int) -> tuple[Request, Reply] | None:
-        """Take the leader's answer; returns an outcome when it is one."""
+        """Handle the leader's response. Return the request and its reply if that settles it."""
         number = response.number
         pending = next((one for one in self._pending if number in one.open), None)
         if pending is None or response.verdict == Verdict.BEGUN:
@@ -210,7 +212,7 @@ class Changes:
         return None
 
     def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
-        """Return all open requests with what is certain about them, for this node stops or was `removed`."""
+        """Drain the pending requests, with their known outcomes, when this node stops or was `removed`."""
         pending, self._pending = self._pending, []
         return [(one.request, OK if removed in one.wish.remove else _last_word(one)) for one in pending]
 

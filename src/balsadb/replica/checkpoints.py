@@ -1,4 +1,4 @@
-"""When changes are brought to the state on disk, and which part of the log may go (rules C1, C3, C5)."""
+"""Decides when applied changes are checkpointed, and how far the log is compacted (rules C1, C3, C5)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import WRITE_BYTES, ReplicaOptions
 
 LOG_KEPT_MAX: Final = 4
-"""While the state is sent, the log behind it may grow to about this many times `--snapshot-log-bytes`, of
-which `release_bytes` is half or a little less (rule C5)."""
+"""During a snapshot transfer, the log after the snapshot may grow to about this multiple of
+`--snapshot-log-bytes`.
+
+`release_bytes` is half of that setting or slightly less (rule C5).
+"""
 DROPPED_WEIGHT: Final = 16
 """A dropped record counts as this many changed keys: it may be a page of 8 KiB."""
 
@@ -22,33 +25,37 @@ class Checkpoints:
     """The checkpoints of one replica."""
 
     def __init__(self, node: Node, machine: StateMachine, options: ReplicaOptions, log_bytes: int) -> None:
-        """`log_bytes` is how much log there is that a durable checkpoint could let go."""
+        """`log_bytes` is the size of the existing log that a checkpoint would allow to be compacted."""
         self._node = node
         self._machine = machine
         self._options = options
         self.durable_index = machine.applied_index
-        """Index of the newest durable checkpoint: what a start begins with."""
+        """Index of the newest durable checkpoint, from which a restart recovers."""
         self.wanted = False
-        """True when a checkpoint is to be made whatever its size."""
+        """True to force a checkpoint, however little has changed."""
         self._logged_bytes = log_bytes
-        """Bytes of entries written to the log so far, that of the start included."""
+        """Total bytes written to the log, including what it held at startup."""
         self._checkpoint_logged_bytes = 0
-        """The same when the newest checkpoint was made."""
+        """Value of `_logged_bytes` at the newest checkpoint."""
         self._sending: dict[NodeId, tuple[Index, int, int]] = {}
-        """Followers that are being sent the state: its index, how much was logged at that time, its size.
-        The log behind it stays for a while (rule C5)."""
+        """Snapshot transfers by follower: (snapshot index, `_logged_bytes` at the start, snapshot size).
+
+        The log after each snapshot is retained, up to a limit (rule C5).
+        """
 
     def logged(self, write: WriteBatch) -> None:
-        """Note what goes to the log."""
+        """Count the bytes of a log write."""
         self._logged_bytes += WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
 
     @property
     def urgent(self) -> bool:
-        """Tell whether a checkpoint is to be made even if no entry follows. Only a checkpoint gives the
-        space of dropped records back."""
+        """Tell whether a checkpoint is needed even if no entry follows.
+
+        Only a checkpoint reclaims the space of dropped records.
+        """
         store = self._machine.store
         much = DROPPED_WEIGHT * store.dropped_records >= self._options.checkpoint_keys_max
-        return self.wanted or (much and not store.checkpoints)  # entries must not wait for others meanwhile
+        return self.wanted or (much and not store.checkpoints)  # never stall entries on a pending one
 
     @property
     def due(self) -> bool:
@@ -56,7 +63,7 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             self.urgent
-            or machine.store.cleared  # nothing is forgotten from memory until that is written
+            or machine.store.cleared  # the cache evicts nothing until the clearing is on disk
             or machine.changed_keys >= options.checkpoint_keys_max
             or machine.changed_bytes >= options.checkpoint_bytes_max
             or self._log_due
@@ -64,8 +71,7 @@ class Checkpoints:
 
     @property
     def near(self) -> bool:
-        """Tell whether half of what leads to the next checkpoint has come: the one before should be done
-        soon."""
+        """Tell whether the next checkpoint is halfway due, so that the previous one should finish soon."""
         machine, options = self._machine, self._options
         return (
             2 * machine.changed_keys >= options.checkpoint_keys_max
@@ -75,14 +81,14 @@ class Checkpoints:
 
     @property
     def _log_due(self) -> bool:
-        """Tell whether so much log has come since the newest checkpoint that some of it must go."""
+        """Tell whether the log has grown enough since the newest checkpoint to need compaction."""
         return self._logged_bytes - self._checkpoint_logged_bytes >= self._options.release_bytes
 
     def freeze(self) -> Checkpoint | None:
         """Make a checkpoint of what is applied; None when it can't be made now.
 
-        An entry may be applied before the own disk has it. A checkpoint waits for that: after a power loss
-        the state must not be ahead of the log (rule C3).
+        An entry may be applied before it is durable in the local log. A checkpoint waits for that, so that
+        the state is never ahead of the log after a power loss (rule C3).
         """
         machine, node = self._machine, self._node
         if (
@@ -92,12 +98,12 @@ class Checkpoints:
         ):
             return None
         if self._log_due and machine.store.checkpoints:
-            return None  # the log must not grow faster than checkpoints are written, so clients wait for that
+            return None  # backpressure: the log must not grow faster than checkpoints are written
         self.wanted, self._checkpoint_logged_bytes = False, self._logged_bytes
         return machine.freeze()
 
     def written(self, checkpoint: Checkpoint, tail_first: Index) -> None:
-        """Note that the oldest checkpoint is in the base, durably; the log before it may go.
+        """Record that the oldest pending checkpoint is durable, and compact the log up to it.
 
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
@@ -107,14 +113,14 @@ class Checkpoints:
         kept = [
             index
             for index, logged, size in self._sending.values()
-            if self._logged_bytes - logged <= max(bound, size)  # rule C5: it is too slow otherwise
+            if self._logged_bytes - logged <= max(bound, size)  # rule C5: stop retaining for a slow transfer
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
-        """Note that a follower is being sent the state as of `index`, of `size` bytes."""
+        """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
         self._sending[follower] = index, self._logged_bytes, size
 
     def sent(self, follower: NodeId) -> None:
-        """Note that this has ended."""
+        """Record that the snapshot transfer to `follower` has ended."""
         self._sending.pop(follower, None)

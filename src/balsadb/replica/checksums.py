@@ -1,4 +1,4 @@
-"""The checksums of this node and of the others after each of the newest entries, compared (rule S10).
+"""Detects divergence by comparing the state checksums of the nodes after recent entries (rule S10).
 
 A checksum covers all entries before it. So one comparison at the newest entry that two nodes have both
 applied tells whether they have ever differed.
@@ -15,7 +15,7 @@ from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Index, NodeId
 
 KEPT: Final = 8_192
-"""Checksums that are kept of each node, up to twice as many. Nodes further apart can't be compared."""
+"""Checksums kept per node, up to twice as many between trims. Nodes further apart can't be compared."""
 _BYTES: Final = 4
 
 
@@ -30,7 +30,7 @@ class Window:
 
     @property
     def last(self) -> Index:
-        """The newest of these entries."""
+        """Index of the newest entry in the window."""
         return self.first + len(self.values) - 1
 
     def at(self, index: Index) -> int | None:
@@ -38,31 +38,31 @@ class Window:
         return self.values[index - self.first] if self.first <= index <= self.last else None
 
     def trim(self) -> None:
-        """Forget the oldest when there are too many."""
+        """Drop the oldest checksums once there are twice `KEPT`."""
         if (gone := len(self.values) - KEPT) >= KEPT:
             del self.values[:gone]
             self.first += gone
 
 
 class Checksums:
-    """What one node knows."""
+    """The recent checksums of this node and of its peers."""
 
     def __init__(self, index: Index, checksum: int) -> None:
         self.own = Window(index, [checksum])
         self._others: dict[NodeId, Window] = {}
 
     def begin(self, index: Index, checksum: int) -> None:
-        """Go on from a checkpoint or a snapshot."""
+        """Restart this node's window from a checkpoint or a snapshot."""
         self.own = Window(index, [checksum])
 
     def pack(self, first: Index) -> bytes:
-        """Return the own ones from an entry on: the newest that fit into a report, and at least one."""
+        """Encode this node's checksums from entry `first` on: the newest that fit a report, at least one."""
         count = max(1, min(self.own.last - first + 1, CHECKSUM_BYTES_MAX // _BYTES))
         values = self.own.values[-count:]
         return struct.pack(f"<{len(values)}I", *values)
 
     def take(self, node: NodeId, last: Index, packed: bytes) -> None:
-        """Take what `pack` has returned on another node, which has applied up to `last`."""
+        """Store the output of `pack` from `node`, which has applied up to `last`."""
         values = list(struct.unpack_from(f"<{len(packed) // _BYTES}I", packed))
         first, known = last - len(values) + 1, self._others.get(node)
         if not values:
@@ -74,7 +74,7 @@ class Checksums:
             self._others[node] = Window(first, values)
 
     def forget(self, node: NodeId) -> None:
-        """Compare with a node no more, until it says something new."""
+        """Stop comparing with `node` until its next report."""
         self._others.pop(node, None)
 
     def differing(self) -> dict[NodeId, Index]:
@@ -87,7 +87,7 @@ class Checksums:
         return found
 
     def agreeing_with(self, node: NodeId, index: Index) -> list[NodeId]:
-        """Return the other nodes that have the checksum of one of them after an entry, that one included."""
+        """Return the peers that have the same checksum at `index` as `node`, including `node`."""
         checksum = self._others[node].at(index)
         return sorted([one for one, other in self._others.items() if other.at(index) == checksum])
 
@@ -100,7 +100,7 @@ class Checksums:
         return []
 
     def is_backed(self, me: NodeId, halves: Halves) -> bool:
-        """Tell whether no node differs from this one, or a majority agrees with it where one does."""
+        """Tell whether a majority agrees with this node at every index where some node differs."""
         for index in self.differing().values():
             checksum = self.own.at(index)
             agreeing = [one for one, other in self._others.items() if other.at(index) == checksum]
@@ -109,7 +109,7 @@ class Checksums:
         return True
 
     def first_difference(self, node: NodeId) -> Index:
-        """Return the oldest entry after which a differing node is known to differ."""
+        """Return the first index at which the checksum of `node` is known to differ from this node's."""
         own, other = self.own, self._others[node]
         both = range(max(own.first, other.first), min(own.last, other.last) + 1)
         return both[bisect_left(both, True, key=lambda index: own.at(index) != other.at(index))]

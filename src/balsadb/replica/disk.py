@@ -1,4 +1,4 @@
-"""How fast this node's own disk is: a leader must not lead on one that is slow."""
+"""Detects a slow local disk, so that a leader can transfer leadership away from it."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from balsadb.replica.limits import ReplicaOptions
 
 
 class DiskPace:
-    """Watches the writes to the log, of which one is under way at a time."""
+    """Times the log writes, of which at most one is in flight."""
 
     __slots__ = ("_began_ms", "_options", "_slow_since_ms")
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._began_ms = -1
-        """When the write under way began; -1 for none."""
+        """When the write in flight began; -1 if there is none."""
         self._slow_since_ms = -1
-        """When the first of the slow writes began since which none was fast; -1 for none."""
+        """When the current streak of slow writes began; -1 if the last write was fast."""
 
     def began(self, now_ms: int) -> None:
         """Note that a write was handed to the disk."""
@@ -30,7 +30,7 @@ class DiskPace:
         self._began_ms = -1
 
     def slow(self, now_ms: int) -> bool:
-        """Tell whether all writes have been slow for too long, the one under way included."""
+        """Tell whether every write, including the one in flight, has been slow for `slow_disk_ms`."""
         since = self._slow_since_ms
         if since < 0 and self._began_ms >= 0 and now_ms - self._began_ms >= self._options.slow_write_ms:
             since = self._began_ms

@@ -1,4 +1,4 @@
-"""What a turn of a replica wants done."""
+"""The output of a replica's turn: the I/O that its driver must perform."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from balsadb.replica.touched import Touched
 
 
 class Effects:
-    """What a turn wants done: the `Ready` of a whole server."""
+    """The work that results from one turn, as Raft's `Ready` but for a whole server."""
 
     __slots__ = (
         "again",
@@ -37,35 +37,34 @@ class Effects:
     )
 
     def __init__(self, finished: list[Request]) -> None:
-        """Begin with nothing but what is answered already."""
+        """Start with no work but the requests that are already answered."""
         self.messages: list[Message] = []
-        """Send at once."""
+        """Raft messages to send at once."""
         self.write: WriteBatch | None = None
-        """Make durable, then call `Replica.persisted`."""
+        """Log write to make durable; then call `Replica.persisted`."""
         self.fetches: list[Fetch] = []
-        """Read back from the WAL, then call `Replica.fetched`."""
+        """Entries to read back from the WAL; then call `Replica.fetched`."""
         self.finished = finished
         """Answered requests, in the order answered."""
         self.checkpoints: list[Checkpoint] = []
-        """Write these to the state on disk, in order, then call `Replica.checkpoint_written`."""
+        """Checkpoints to write to disk, in order; then call `Replica.checkpoint_written`."""
         self.snapshots: list[tuple[NodeId, Index]] = []
-        """Send these followers the state on disk, not older than as of the index; then call
-        `Replica.snapshot_ended`."""
+        """Snapshots to send, as (follower, minimum index); then call `Replica.snapshot_ended`."""
         self.missed = False
-        """True when this node passes over messages: its subscribers must learn that, before `published`."""
+        """True if this node has missed Pub/Sub messages. Subscribers must be told before `published`."""
         self.published: list[Publication] = []
-        """Deliver these to their subscribers, before the answers."""
+        """Pub/Sub messages to deliver to subscribers, before the replies."""
         self.logged: Sequence[tuple[int, bytes]] = ()
-        """Write these lines of scripts, each with its level, into the event log."""
+        """Log lines of scripts for the event log, as (level, line)."""
         self.incidents: list[Incident] = []
-        """Write these into the event log."""
+        """Incidents to write to the event log."""
         self.rolled_back = False
-        """True when all records have left memory, because the state went back to its newest checkpoint."""
+        """True if the state was rolled back to its newest checkpoint, which emptied the cache."""
         self.touched: list[Touched] = []
-        """Tell clients that track keys about these, once they have what they asked for."""
+        """Invalidations for client-side caching, to be sent after the replies."""
         self.prefetch: Prefetch | None = None
-        """Read these keys from the state on disk, then call `Replica.prefetched`."""
+        """Keys to read from disk; then call `Replica.prefetched`."""
         self.again = False
-        """True when there is more to do at once: run another turn after the event loop had its share."""
+        """True if work remains: yield to the event loop, then run another turn."""
         self.soon = False
-        """True when there is more to do in `return_ms_max`, whether anything happens until then or not."""
+        """True if another turn must run within `return_ms_max`, even without an event."""

@@ -9,8 +9,7 @@ from balsadb.raft.types import Entry, EntryKind
 
 
 def apply_entry(machine: StateMachine, entry: Entry, skips: tuple[int, ...]) -> None:
-    """Let a machine apply an entry, whatever its kind, without what verdicts say to skip. Raises
-    EntryFailed."""
+    """Apply an entry of any kind, leaving out the positions in `skips`. Raises EntryFailed."""
     index, term, time_ms, payload = entry.index, entry.term, entry.time_ms, payload_of(entry)
     if entry.kind is EntryKind.COMMANDS:
         machine.apply_commands(index, term, time_ms, payload, (), None, skips)

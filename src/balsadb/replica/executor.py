@@ -1,9 +1,9 @@
-"""Runs on the state machine what has its turn: committed entries, reads, and the checkpoints between them.
+"""Runs committed entries and reads on the state machine, and makes checkpoints between them.
 
 A read runs between two entries, and both wait until the keys that they need are in memory (rule R5).
 
-After an entry has raised, the state goes back to the newest checkpoint, and the entries behind that are
-applied once more, unseen by clients (rule S9).
+If an entry raises, the state is rolled back to the newest checkpoint, and the entries after it are replayed
+without clients noticing (rule S9).
 """
 
 from __future__ import annotations
@@ -51,9 +51,9 @@ from balsadb.replica.waiters import Waiters
 
 _COMMANDS: Final = EntryKind.COMMANDS
 REPLAYED_MAX: Final = 64
-"""After a rollback over more entries a checkpoint is made: the next one may come at once."""
+"""A rollback that replays more entries than this is followed by a checkpoint, since another may follow."""
 _STEP_BYTES: Final = 16
-"""A step of a script takes as long as to write so much."""
+"""Cost of one script step, as the number of bytes that take as long to write."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # an imported name is looked up each time, compiled or not
 
 
@@ -91,9 +91,9 @@ class Executor:
         self._skip_entry = options.skip_entry
         self._observed = machine.observed
         self.incidents: list[Incident] = []
-        """Since the last turn ended."""
+        """Incidents since the end of the last turn."""
         self.broken = False
-        """True from an entry's exception until the rollback: the state has a part of that entry."""
+        """True from an entry's exception until the rollback, while that entry is partially applied."""
         self.running: Index = 0
         """The entry that is being applied; 0 for none."""
         self.suspects = Suspects(node)
@@ -110,9 +110,9 @@ class Executor:
         self.touched: list[Touched] = []
         """What this turn has done to keys, while clients track some."""
         self.missed = False
-        """True when subscribers have to learn that messages pass them by."""
+        """True if subscribers must be told that they have missed messages."""
         self.installing = False
-        """True while a state of another node takes the place of this one."""
+        """True while a snapshot is being installed."""
         self._loaded_index = node.commit_index
         """Commit index found at start: until it is applied again, clients are told -LOADING."""
         self.loading = machine.applied_index < self._loaded_index
@@ -127,7 +127,7 @@ class Executor:
         return not (self.broken or self._gate.replaying or self._gate.diverged)
 
     def apply(self, effects: Effects, now_ms: int) -> None:
-        """Apply what was handed out, as far as the gate, checkpoints and prefetching allow."""
+        """Apply the committed entries in `handed`, as far as the gate, checkpoints and prefetching allow."""
         handed, machine, gate = self.handed, self._machine, self._gate
         store = machine.store
         if self.broken or self.incidents:  # these are logged before anything else runs
@@ -136,7 +136,7 @@ class Executor:
         gate.follow()
         while handed and not self.installing and (not self._checkpoints.due or self.freeze(effects)):
             if self.spent_bytes >= self._apply_bytes_max:
-                # A few bytes of log can write megabytes (rule S5): others get their turn.
+                # A few bytes of log can write megabytes (rule S5), so yield to the event loop.
                 effects.again = True
                 break
             entry = handed[0]
@@ -198,7 +198,7 @@ class Executor:
         self._checksums.own.values.append(machine.checksum)
 
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
-        """Apply an entry of which clients have heard before the rollback."""
+        """Replay an entry after a rollback. Clients have already seen its effects."""
         machine, observed = self._machine, self._observed
         published, expired = len(observed.messages), observed.expired
         stopwatch, observed.stopwatch = observed.stopwatch, None
@@ -213,7 +213,7 @@ class Executor:
             self._checkpoints.wanted = True
 
     def _forget_observed(self, published: int) -> None:
-        """Tell no client of the newest entry; `published` messages are those of entries before it."""
+        """Discard the side effects of the latest entry. The first `published` messages predate it."""
         observed = self._observed
         observed.changes, observed.database_replaced, observed.reads = {}, False, []
         del observed.messages[published:]
@@ -238,14 +238,14 @@ class Executor:
         effects.rolled_back = True
 
     def _begin_anew(self) -> None:
-        """Go on from the state that the machine has just loaded."""
+        """Reset the executor after the state machine has loaded a checkpoint or a snapshot."""
         self.broken = False
         self.handed.clear()
         self.prefetcher.begin_anew()
         self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
     def _note_scripts(self, effects: Effects, is_own: bool) -> None:
-        """Count the steps of the scripts that have just run. Only the node of their client logs for them."""
+        """Charge for the steps of the scripts that just ran. Only the client's node keeps their log lines."""
         steps = self._machine.take_steps()
         if steps:
             self.spent_bytes += _STEP_BYTES * steps
@@ -254,7 +254,7 @@ class Executor:
                 effects.logged = [*effects.logged, *lines]
 
     def _apply_commands(self, entry: Entry, skips: tuple[int, ...], now_ms: int) -> bool:
-        """Apply an entry, and answer its clients; tell whether these are clients of this node."""
+        """Apply a COMMANDS entry and answer its clients. Return True if they are clients of this node."""
         payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
@@ -274,12 +274,12 @@ class Executor:
             self._observed.reads = []
         if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:
             return False
-        if own is None:  # this process has not made it, whatever number it has
+        if own is None:  # it bears our boot number or a later one, but we did not propose it
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # Only the origin answers, and only from its own apply; nothing is keyed by index.
         for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, now_ms):
             request.order.written = index
-            request.seen_index = index - 1  # others may have changed a key behind its reads
+            request.seen_index = index - 1  # later commands of the entry may have changed what it read
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
             else:
@@ -287,7 +287,7 @@ class Executor:
         return True
 
     def _tell_changes(self, payload: Payload | None = None) -> None:
-        """Tell clients that wait for keys or track them what the newest entry has changed."""
+        """Notify blocked clients and tracking clients of the keys that the latest entry changed."""
         observed, blocked = self._observed, self.blocked
         changes, database_replaced = observed.changes, observed.database_replaced
         if observed.following and (changes or database_replaced):
@@ -315,7 +315,7 @@ class Executor:
             stopwatch.begin()
         while due:
             if self.answered_bytes >= self._apply_bytes_max:
-                effects.again = True  # replies count against their clients' bounds when the turn has ended
+                effects.again = True  # replies count toward output limits only once the turn ends
                 return
             if not store.complete and not self.prefetcher.serve_reads(due):
                 return
@@ -326,11 +326,11 @@ class Executor:
                 if request.scripts:
                     self._note_scripts(effects, True)
                 if due and (request.costly or self.spent_bytes >= self._apply_bytes_max):
-                    effects.again = True  # others get their turn between two of these
+                    effects.again = True  # yield to other clients between expensive reads
                     return
 
     def overdue_reads(self, now_ms: int) -> list[Request]:
-        """Take off the reads that have waited for a sound state until their deadline; all with `FOR_EVER`."""
+        """Remove and return the reads that timed out while the state was unusable; all for `FOR_EVER`."""
         waiting = [request for request in self.due if request.replies is None]
         self.due.clear()
         self.due.extend([request for request in waiting if request.deadline_ms > now_ms])
@@ -358,7 +358,7 @@ class Executor:
             self._requests.finish(request, replies)
 
     def _read_all(self, commands: list[Command]) -> list[Reply]:
-        """Answer reads, as long as what they answer together can be held in memory."""
+        """Run reads. Once their replies exceed the size limit, the remaining ones get an error reply."""
         machine, stopwatch = self._machine, self._observed.stopwatch
         replies: list[Reply] = []
         size = 0
@@ -376,7 +376,7 @@ class Executor:
         self.answered_bytes += size
         return replies
 
-    # ------------------------------------------------------- checkpoints and other states
+    # ---------------------------------------------------------- checkpoints and snapshots
 
     def freeze(self, effects: Effects) -> bool:
         """Make a checkpoint of what is applied; False when it can't be made now."""
@@ -387,13 +387,13 @@ class Executor:
 
     @property
     def waits_for_checkpoints(self) -> bool:
-        """Tell whether committed entries wait until a checkpoint is written, and clients with them."""
+        """Tell whether applying, and therefore clients, are stalled until a checkpoint is written."""
         return bool(self.handed and self._machine.store.checkpoints) and self._checkpoints.due
 
     def begin_install(self, index: Index) -> bool:
-        """Prepare for the state as of `index`: nothing is applied and no checkpoint is made until `install`.
+        """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        False: not now, because this node has applied as much, leads, or still writes checkpoints.
+        Returns False if this node has already applied that far, is the leader, or is writing checkpoints.
         """
         if self.installing or self._machine.store.checkpoints or not self._node.begin_restore(index):
             return False
@@ -401,9 +401,10 @@ class Executor:
         return True
 
     def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None) -> bool:
-        """Go on from a state of another node, which is durably in place here (rule C4).
+        """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
-        `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).
+        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
+        False, ignoring the snapshot, if this node has applied that far in the meantime.
 
         False: ignored, because this node has applied as much meanwhile.
         """
@@ -424,10 +425,10 @@ class Executor:
         self.blocked.wake_all()
         if self._observed.tracking:
             self.touched.append(Touched(None, state.index, None))
-        self.missed = True  # what the entries have published which this node passes over
+        self.missed = True  # the entries that the snapshot covers may have published messages
         self._checkpoints.durable_index = state.index
         self._membership.take(configuration)
-        # rule P4: payloads that ran elsewhere meanwhile have no replies here.
+        # Rule P4: for payloads that the snapshot covers, this node has no replies.
         origin = self._machine.origins.get(node.id)
         if origin is not None and origin.boot >= self._boot:
             if origin.boot > self._boot or origin.last > proposals.sequence:

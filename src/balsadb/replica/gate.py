@@ -1,4 +1,4 @@
-"""How far this process may apply the committed entries, and what it skips of them (rules S9, S10)."""
+"""Decides how far this process may apply committed entries, and which commands it skips (rules S9, S10)."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ _ALL: Final = 2**61
 
 
 class ApplyGate:
-    """Follows the entries about appliers, which count as soon as they are committed and so before the entries
-    in front of them are applied."""
+    """Tracks the `Appliers` entries in the log.
+
+    Such an entry takes effect once it is committed, even before the entries that precede it are applied.
+    """
 
     def __init__(self, node: Node, machine: StateMachine, boot: int) -> None:
         self._node = node
@@ -27,32 +29,32 @@ class ApplyGate:
         self._reached: Index = 0
         self._newest: Entry | None = None
         self._commit_index: Index = 0
-        """The newest entry about appliers and the commit index, as of the last look at them."""
+        """The newest `Appliers` entry and the commit index, as of the last `renew`."""
         self._admission: Index = 0
         """Index of the entry that has admitted this process; 0 when it is not admitted."""
         self.limit: Index = 0
         """The last entry that may be applied now."""
         self.skips: dict[Index, tuple[int, ...]] = {}
-        """What committed verdicts say to skip."""
+        """Positions to skip by entry index, according to committed verdicts."""
         self.announced: dict[Index, tuple[int, ...]] = {}
-        """The same with those that are not committed."""
+        """Like `skips`, but including uncommitted verdicts."""
         self.latest: Appliers | None = None
         """The newest appliers, committed or not; None before the first."""
         self.returned: Index = 0
-        """The newest admission that this process has returned."""
+        """Index of the newest admission that this process has given up."""
         self.fault: Fault | None = None
-        """Why it waits in front of an entry."""
+        """The failure of the entry at which applying has stopped, if any."""
         self.verdicts = 0
-        """How many verdicts there were about that entry when it raised."""
+        """Number of verdicts that existed for the failed entry when it raised."""
         self.diverged: Index = 0
-        """The first entry after which its state is known to differ from the majority's; 0 for none."""
+        """First index at which the local state is known to differ from the majority's; 0 for none."""
         self.changed = True
-        """True when there is a change here that has not been acted on."""
+        """True if the gate has changed since `Repair.review` last ran."""
         self.renew()
 
     @property
     def reached(self) -> Index:
-        """The last entry that this process has ever had in its state."""
+        """The highest index that this process has ever applied, even if it was rolled back since."""
         return max(self._reached, self._machine.applied_index)
 
     @property
@@ -66,7 +68,7 @@ class ApplyGate:
         return self.limit == _ALL
 
     def follow(self) -> None:
-        """Take up what has changed in the log."""
+        """Call `renew` if an `Appliers` entry was appended, truncated or possibly committed."""
         log = self._node.log
         newest = log.appliers[-1] if log.appliers else None
         if newest is not self._newest or (
@@ -77,7 +79,7 @@ class ApplyGate:
             self.renew()
 
     def renew(self) -> None:
-        """Look at the log and the state again."""
+        """Recompute the verdicts, the admission and the limit from the log and the state machine."""
         log, stored = self._node.log, self._machine.appliers
         self._newest, self._commit_index = log.appliers[-1] if log.appliers else None, log.commit_index
         committed = [entry for entry in log.appliers if entry.index <= log.commit_index]
@@ -98,7 +100,7 @@ class ApplyGate:
         self.limit, self.changed = self._find_limit(current), True
 
     def _is_settled(self, fault: Fault) -> bool:
-        """Tell whether there is one more verdict about an entry, or a snapshot behind it."""
+        """Tell whether the failed entry has a new verdict, or is covered by a snapshot."""
         verdicts = len(self.skips.get(fault.index, ()))
         return verdicts > self.verdicts or fault.index <= self._machine.applied_index
 
@@ -114,7 +116,7 @@ class ApplyGate:
         return limit if self.fault is None else min(limit, self.fault.index - 1)
 
     def fail(self, fault: Fault) -> None:
-        """Stop in front of an entry, until there is one more verdict about it or a snapshot behind it."""
+        """Stop before a failed entry, until it gets a new verdict or a snapshot covers it."""
         self._reached = self.reached
         self.fault, self.verdicts = fault, len(self.skips.get(fault.index, ()))
         self.renew()
@@ -125,11 +127,11 @@ class ApplyGate:
         self.renew()
 
     def stand_back(self, index: Index) -> None:
-        """Return every admission up to an index, so that no verdict waits for this process."""
+        """Give up every admission up to `index`, so that no verdict waits for this process."""
         self.returned = max(self.returned, index)
         self.renew()
 
     def installed(self) -> None:
-        """Go on behind another node's snapshot."""
+        """Resume applying after a snapshot was installed."""
         self.diverged = 0
         self.renew()

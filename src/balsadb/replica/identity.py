@@ -1,9 +1,9 @@
 """The identity of the members, bound in the log (rule W5).
 
-At first a cluster has no name: its initial members know each other from the same `--cluster` text. The
-first leader draws the cluster id and writes it into the log, and with it the store id that each member
-presented in its hello. From then on a member is its id **and** its data directory: an empty or foreign
-directory under a known id is a stranger, because it has forgotten what it voted for and acknowledged.
+A new cluster has no id: its initial members know each other from an identical `--cluster` flag. The first
+leader generates the cluster id and writes it to the log, with the store id that each member presented in its
+hello. From then on a member is its node id **and** its data directory. An empty or foreign directory under a
+known id is rejected, because it has forgotten its votes and the entries it acknowledged.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ OLD_META: Final = (
 def bind_members(
     configuration: Configuration, identities: Mapping[NodeId, tuple[bytes, str]], fresh_cluster_id: bytes
 ) -> Configuration | None:
-    """Return the configuration with what is newly known of its members, or None when that is nothing.
+    """Return the configuration updated with newly learned identities, or None if nothing is new.
 
     `identities` maps a node id to (store id, client address) as said in its hello. A store id once bound
     is never changed here; only a client address may move.
@@ -57,7 +57,7 @@ def stranger(configuration: Configuration, node: NodeId, store_id: bytes) -> str
 
 
 def exchanged(configuration: Configuration, node: NodeId, store_id: bytes) -> str | None:
-    """Say that the log knows another data directory under this node's id; None when it does not."""
+    """Return an error message if the log binds `node` to another data directory, else None."""
     member = configuration.member(node)
     if member is not None and member.store_id and member.store_id != store_id:
         return (
@@ -69,9 +69,9 @@ def exchanged(configuration: Configuration, node: NodeId, store_id: bytes) -> st
 
 
 def later_start(found: int, boot: int) -> str:
-    """Say that data of a start was found that can't have been before ours (rule P2).
+    """Return the error message for data written under this boot number or a later one (rule P2).
 
-    The number of a start is counted in `META` and never comes twice.
+    `META` counts the boots, so a number never repeats.
     """
     another = "another " if found == boot else ""
     return (

@@ -1,4 +1,4 @@
-"""What operators are told about entries that fail and states that differ."""
+"""Events for the operator about failed entries and diverged states."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from balsadb.raft.types import Index, NodeId
 
 
 class Skipped(msgspec.Struct, frozen=True):
-    """An entry was applied without what verdicts have said to skip."""
+    """An entry was applied without the positions that verdicts said to skip."""
 
     index: Index
     positions: tuple[int, ...]
@@ -24,14 +24,14 @@ class Unresolved(msgspec.Struct, frozen=True):
 
 
 class Suspect(msgspec.Struct, frozen=True):
-    """An entry is about to run that no process is known to have survived."""
+    """An entry is about to run that may have crashed the previous process."""
 
     index: Index
-    """0: the last one of them has run."""
+    """The entry's index; 0 once the last suspect entry has run."""
 
 
 class Diverged(msgspec.Struct, frozen=True):
-    """This node's state differs from that of the nodes which count."""
+    """This node's state differs from that of a majority, or of the node that the operator trusts."""
 
     index: Index
     others: tuple[NodeId, ...]
@@ -51,7 +51,7 @@ class Repairing(msgspec.Struct, frozen=True):
 
 
 class Repaired(msgspec.Struct, frozen=True):
-    """It has installed one."""
+    """This node has replaced its state with a snapshot."""
 
     index: Index
 

@@ -1,4 +1,4 @@
-"""Which commands the members know, and the writes that wait until all members know theirs (rule S4)."""
+"""Tracks the members' feature levels, and holds writes until all members support them (rule S4)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from balsadb.replica.request import Request
 
 
 def _needed(request: Request) -> int:
-    """Return on which feature level the members must have agreed before a request enters the log, or 0."""
+    """Return the feature level that the cluster must have reached before a request is proposed, or 0."""
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
         command = lookup(argv[0]) if argv else None
@@ -28,7 +28,7 @@ def _needed(request: Request) -> int:
 
 
 class FeatureLevels:
-    """The feature level of each node, and the requests above that on which the members have agreed."""
+    """The feature level of each node, and the requests that need a higher one than the cluster has."""
 
     def __init__(
         self, node: NodeId, machine: StateMachine, proposals: Proposals, membership: Membership
@@ -37,23 +37,23 @@ class FeatureLevels:
         self._proposals = proposals
         self._membership = membership
         self.by_node: dict[NodeId, int] = {node: NEWEST}
-        """Up to which feature level each node knows commands, as it said when it last connected."""
+        """The highest feature level of each node, as announced when it last connected."""
         self._early: list[Request] = []
-        """Requests with commands that all members know, as soon as that is noted in the log."""
+        """Requests that all members support, held until the log raises the feature level."""
         proposals.level = machine.level
 
     def is_early(self, request: Request) -> bool:
-        """Tell whether a request has commands on which the members have not agreed, or waits behind them."""
+        """Tell whether a request needs a higher feature level, or follows a held one on its connection."""
         if any(other.order is request.order for other in self._early):
             return True
         return _needed(request) > self._machine.level
 
     def hold(self, request: Request) -> ErrorReply | None:
-        """Let an early request wait, or return why it can't be carried out yet."""
+        """Hold a request until the level is raised. Return an error reply if a member is too old for it."""
         older = self._find_older(_needed(request))
         if older is not None:
             return too_new(older)
-        self._early.append(request)  # the leader is about to note it
+        self._early.append(request)  # the leader is about to raise the level
         return None
 
     def find_common(self) -> int:
@@ -61,12 +61,12 @@ class FeatureLevels:
         return max((level for level in AGREED if self._find_older(level) is None), default=0)
 
     def _find_older(self, level: int) -> NodeId | None:
-        """Return a member that does not know a feature level, or may not."""
+        """Return a member that is not known to support `level`, or None."""
         members = self._membership.configuration.everyone()
         return next((node for node in members if self.by_node.get(node, 0) < level), None)
 
     def follow_log(self) -> None:
-        """Go by the feature level that the log says."""
+        """Adopt the state machine's feature level, and release the held requests that it allows."""
         proposals, level = self._proposals, self._machine.level
         if level > proposals.level:
             proposals.level = level
@@ -74,12 +74,12 @@ class FeatureLevels:
             proposals.add(self._early.pop(0))
 
     def overdue(self, now_ms: int) -> Iterator[tuple[Request, ErrorReply]]:
-        """Take those off that have waited too long, with what they are told."""
+        """Remove and yield the held requests that have timed out, each with its error reply."""
         while self._early and self._early[0].deadline_ms <= now_ms:
             request = self._early.pop(0)
             yield request, too_new(self._find_older(_needed(request)))
 
     def everything(self) -> list[Request]:
-        """Take off all that wait."""
+        """Remove and return all held requests."""
         early, self._early = self._early, []
         return early

@@ -1,8 +1,8 @@
-"""Writes that may take long, because they run scripts: one at a time goes into the log.
+"""Limits each node to one slow script write in flight.
 
-Every node runs every script, and all else waits meanwhile. With one at a time of each node, what others write
-stands between them, and nodes hear each other: a hundred scripts that end at their limit hold nothing up for
-longer than one. Which scripts take long is known once they have run.
+Every node runs every script, and does nothing else meanwhile. With one slow script per node at a time, other
+writes and heartbeats get through between them: a hundred scripts that hit their step limit stall nothing for
+longer than one does. Which scripts are slow is learned by running them.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from balsadb.replica.request import Request
 
 
 class LongWrites:
-    """Knows them."""
+    """The queue of writes that run slow scripts."""
 
     def __init__(self, takes_long: Callable[[Request], bool]) -> None:
         self._takes_long = takes_long
         self.waiting: deque[Request] = deque()
-        """Those that wait for their turn."""
+        """Requests that wait for the slow write in flight to finish."""
         self._running: Request | None = None
-        """The one that was let go last."""
+        """The slow write that was released last."""
 
     @property
     def ready(self) -> bool:
-        """Tell whether none is under way."""
+        """Tell whether no slow write is in flight."""
         return self._running is None or self._running.replies is not None
 
     def go(self) -> Iterator[Request]:
-        """Yield what may go now: one that takes long, and all that turn out to be quick."""
+        """Yield the requests that may be proposed now: one slow write, and any that prove quick."""
         while self.waiting:
             request = self.waiting[0]
             takes_long = self._takes_long(request)
@@ -41,11 +41,11 @@ class LongWrites:
             yield request
 
     def overdue(self, now_ms: int) -> Iterator[Request]:
-        """Take those off whose deadline has passed."""
+        """Remove and yield the requests whose deadline has passed."""
         while self.waiting and self.waiting[0].deadline_ms <= now_ms:
             yield self.waiting.popleft()
 
     def everything(self) -> list[Request]:
-        """Take all off."""
+        """Remove and return all queued requests."""
         waiting, self.waiting = self.waiting, deque()
         return list(waiting)

@@ -22,23 +22,23 @@ class Membership:
         self.identities: dict[NodeId, tuple[bytes, str]] = {node: (store_id, client_address)}
         """(store id, client address) as each node said in its hello; the driver adds the others."""
         self.removed = False
-        """True once this node knows that it was removed. It refuses all requests then."""
+        """True once this node knows that it was removed, after which it refuses all requests."""
         self.outside: ErrorReply | None = None if node in configuration.everyone() else NOT_YET
-        """What clients are told while this node is not a member: not yet, or not any more."""
+        """The error reply for clients while this node is not yet, or no longer, a member."""
 
     def take(self, configuration: Configuration) -> None:
-        """Go by a configuration that was applied. Raises LocalFault if it has another directory for it."""
+        """Adopt an applied configuration. Raises LocalFault if it binds this node to another directory."""
         self.configuration = configuration
         if self.removed:
             return
-        # A node that joins replays configurations from before its time. The removed are told so apart.
+        # A joining node replays configurations that predate it. Removal is signalled separately.
         self.outside = None if self._node in configuration.everyone() else NOT_YET
         reason = exchanged(configuration, self._node, self.identities[self._node][0])
         if reason is not None:
             raise LocalFault(reason)
 
     def leave(self) -> ErrorReply:
-        """Note that this node was removed; return what its clients are told from now on."""
+        """Record that this node was removed, and return the error reply that its clients get from now on."""
         self.removed = True
         self.outside = refusal = removed_refusal(self._node)
         return refusal

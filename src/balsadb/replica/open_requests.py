@@ -1,4 +1,4 @@
-"""The requests that have no answer yet: what they take, and how each gets one answer."""
+"""Accounts for the memory of unanswered requests, and ensures that each is answered exactly once."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from balsadb.replica.waiters import Waiters
 
 
 class OpenRequests:
-    """Those of one replica."""
+    """The unanswered requests of one replica."""
 
     def __init__(self, waiters: Waiters) -> None:
         self._waiters = waiters
         self.held_bytes = 0
         """Bytes of all requests without an answer."""
         self.finished: list[Request] = []
-        """For clients, in the order answered."""
+        """Answered client requests for the driver, in the order answered."""
         self.ripe: deque[ConnectionOrder] = deque()
-        """Connections whose backlog may move on."""
+        """Connections whose backlog can be dispatched now."""
         self.own_order = ConnectionOrder()
-        """Of requests that no client has made."""
+        """The pseudo-connection of the requests that the node makes itself."""
 
     def finish(self, request: Request, replies: list[Reply]) -> None:
         """Answer a request."""

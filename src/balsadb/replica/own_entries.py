@@ -1,4 +1,4 @@
-"""What nodes write into the log by themselves: who the members are, what they know, and the time."""
+"""Entries that nodes propose without a client: member identities, the feature level and log time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from balsadb.replica.waiters import FOR_EVER
 
 
 class OwnEntries:
-    """Writes them, one command at a time."""
+    """Proposes the node's internal entries, one command at a time."""
 
     def __init__(
         self,
@@ -40,18 +40,18 @@ class OwnEntries:
 
     @property
     def idle(self) -> bool:
-        """Tell whether no command of this node itself is under way."""
+        """Tell whether no internal command is in flight."""
         return not self._order.flying
 
     def write(self, command: Command) -> None:
-        """Put a command into the log that no client has given."""
+        """Propose an internal command."""
         self._order.flying += 1
         request = Request(self._order, RequestKind.WRITE, [command], (), 1, 0)
         request.deadline_ms = FOR_EVER
         self._proposals.add(request)
 
     def tick(self) -> None:
-        """As leader, write what is due."""
+        """As leader, propose the internal entries that are due."""
         if self._node.role is Role.LEADER:
             if self._machine.applied_term == self._node.term:
                 self._bind_members()
@@ -59,16 +59,16 @@ class OwnEntries:
             self._move_clock()
 
     def _bind_members(self) -> None:
-        """Note what hellos said of the members (rule W5)."""
+        """Propose the member identities learned from hellos (rule W5)."""
         node, membership = self._node, self._membership
         if node.configuration != membership.configuration:
-            return  # a change is under way (rule M2: one at a time)
+            return  # a change is in progress (rule M2: one at a time)
         bound = bind_members(membership.configuration, membership.identities, self._fresh_cluster_id)
         if bound is not None:
             node.propose_entry(EntryKind.MEMBERSHIP, encode_configuration(bound))
 
     def _raise_level(self) -> None:
-        """Note that all members know a newer feature level than they have used so far."""
+        """Raise the cluster's feature level once all members support a higher one."""
         if self._machine.level < NEWEST and self.idle:
             common = self._levels.find_common()
             if common > self._machine.level:
@@ -76,10 +76,10 @@ class OwnEntries:
                 self.write([RAISE_LEVEL, b"%d" % common])
 
     def _move_clock(self) -> None:
-        """Append a CLOCK entry when something is due and no entry comes that would remove it.
+        """Append a CLOCK entry when something has expired and no other entry would advance log time.
 
-        An entry in flight carries log time, too, and what is in flight may be a CLOCK entry: so there is
-        never more than one, and with a standstill of the quorum no further one (rule S6).
+        Any entry in flight advances log time too, and may itself be a CLOCK entry. So at most one CLOCK entry
+        is in flight, and they don't pile up while the quorum is lost (rule S6).
         """
         node, machine = self._node, self._machine
         ahead_ms = worth_saying(machine.ahead_ms, node.ahead_ms)

@@ -1,11 +1,10 @@
-"""Keys that are not in memory are read from the disk before what needs them runs (rule R5).
+"""Prefetches uncached keys from disk before the entry or read that needs them runs (rule R5).
 
-So neither an entry nor a read makes the event loop wait for the disk. This module says what is to be read;
-`server/runtime/prefetch.py` reads it.
+This keeps disk reads off the event loop. This module decides what to read; `server/runtime/prefetch.py` reads
+it.
 
-How long values are is not known before they are read. So a prefetch has room for some bytes and ends when
-that is used up. What has its keys by then runs before more is read, or one would push the other out of
-memory.
+Value sizes are unknown in advance, so a prefetch has a byte budget and ends when that is used up. Entries or
+reads whose keys are loaded by then run before more is read, or the next keys would evict theirs.
 """
 
 from __future__ import annotations
@@ -27,8 +26,10 @@ from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request
 
 ROUNDS_MAX: Final = 10
-"""Rounds in which keys are read before the command that needs them runs: one for each level of a collection's
-tree. Keys that are missing then are read when they are needed."""
+"""Prefetch rounds before a command runs: one per level of a collection's B+-tree.
+
+Keys that are still missing then are read on demand.
+"""
 
 
 class Prefetch:
@@ -48,47 +49,47 @@ class Prefetch:
         self.needs = needs
         self.keys = list(needs)
         self.room = room
-        """Bytes of values that may still be read. Past it only headers are, up to a value that is needed."""
+        """Remaining budget for values, in bytes. Beyond it only headers are read, until a value is needed."""
         self.base = base
-        """Where to read them."""
+        """The backend to read from."""
         self.forgotten = forgotten
-        """See `CachedStore.prefetched`."""
+        """Lets `CachedStore.prefetched` detect results that went stale during the read."""
         self.hints = hints
-        """From where on hints are needed; None for none."""
+        """Position from which to read ahead in the expiry index, or None."""
         self.slices = slices
-        """From where on how many keys are looked at one after the other."""
+        """Key ranges to read ahead for scans, as (start, number of keys)."""
 
 
 class Prefetcher:
-    """Says what has to be read next."""
+    """Decides what to prefetch next."""
 
     def __init__(self, machine: StateMachine, proposals: Proposals, options: ReplicaOptions) -> None:
         self._machine = machine
         self._proposals = proposals
         self._options = options
         self.under_way: Prefetch | None = None
-        """Keys that are being read from the disk."""
+        """The prefetch in flight, if any."""
         self.wanted: Prefetch | None = None
-        """The same until the turn ends that began it."""
+        """The prefetch begun in this turn, until it is handed to the driver."""
         self._for_reads = False
-        """Whether that is for reads; otherwise it is for entries."""
+        """True if the prefetch in flight is for reads, False if it is for entries."""
         self._index = 0
-        """Entries up to here have had their keys read; what was forgotten again is read when it is needed."""
+        """Entries up to this index have been prefetched. Keys evicted since are read on demand."""
         self._rounds = 0
-        """How often keys were read for what comes next."""
+        """Prefetch rounds so far for the next entries or reads."""
         self._bytes = 0
-        """Bytes of the values that these rounds have brought."""
+        """Bytes of values loaded in those rounds."""
         self._ends: list[int] = []
-        """For each entry or read for which keys are being read: how many keys it and those before need."""
+        """Cumulative key count for each entry or read in the current prefetch."""
         self._first_index = 0
-        """Of the first of these entries."""
+        """Index of the first entry in the current prefetch."""
         self._hints_read = False
-        """True when the hints that the next entry needs have been brought closer."""
+        """True once the part of the expiry index that the next entry needs has been prefetched."""
         self._reads = 0
         """How many of the reads that are due have all their keys in memory."""
 
     def begin_anew(self) -> None:
-        """Forget what is being read: another state has taken the place of the old one."""
+        """Abandon the prefetch in flight, because the state has been replaced."""
         self.under_way, self._reads, self._index = None, 0, 0
 
     def read_answered(self) -> None:
@@ -102,7 +103,7 @@ class Prefetcher:
             self._ends = []
 
     def take(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
-        """Take the records of the keys that were wanted, or of as many as there was room for."""
+        """Cache the prefetched records. There are fewer records than keys if the budget ran out."""
         if prefetch is not self.under_way:
             return
         self.under_way = None
@@ -119,9 +120,9 @@ class Prefetcher:
                 self._bytes += len(record[0])
 
     def serve_entries(self, entries: deque[Entry], is_risky: Callable[[Index], bool]) -> bool:
-        """Have the keys read that the next entries need; tell whether the first may be applied.
+        """Prefetch the keys of the next entries. Return True if the first entry may be applied now.
 
-        To find its keys a command may be tried out, so entries that may hang are passed over.
+        Finding a command's keys may involve a dry run, so entries that may hang are not prefetched.
         """
         first = entries[0]
         index = first.index
@@ -157,12 +158,12 @@ class Prefetcher:
                 break
             self._index = entry.index
         if due := self._machine.cold_due_keys(time_ms, count):
-            # They come first, since an entry begins with them.
+            # Expired keys go first, since applying an entry starts by deleting them.
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
         self._rounds += 1
         if keys and self._rounds < ROUNDS_MAX:
-            self._index = 0  # below a page that is read now there may be another one
+            self._index = 0  # a page read now may point to child pages
         else:
             # The first one may need more keys than are read at a time; the rest is read when it runs.
             self._index, self._rounds = max(self._index, index), 0
@@ -170,7 +171,7 @@ class Prefetcher:
         return self._read(keys)
 
     def serve_reads(self, due: deque[Request]) -> bool:
-        """Have the keys read that the next reads need; tell whether the first may be answered."""
+        """Prefetch the keys of the next reads. Return True if the first read may be answered now."""
         if self.under_way is not None and self._for_reads:
             return False
         if self._reads:

@@ -1,4 +1,4 @@
-"""The writes of this node on their way into the log (rules P1-P3).
+"""Batches this node's writes into payloads, proposes them and tracks their outcome (rules P1-P3).
 
 A payload goes through these states:
 
@@ -6,9 +6,9 @@ A payload goes through these states:
                   ^                    |
                   +--- proved dead ----+
 
-All payloads in the window are addressed to the same term: a payload for a newer term is made only once
-the fate of the older ones is certain. So the numbers of a node's payloads stay without gaps, which the
-state machine demands (rule P2).
+All payloads in the window are addressed to the same term: a payload for a newer term is made only once the
+outcome of the older ones is known. So a node's sequence numbers have no gaps, as the state machine requires
+(rule P2).
 
 Why a dead payload is certainly dead (rule P1): one addressed to term T can enter the log only as an entry
 of term T, and terms never decrease along the log. When this node applies an entry of a later term, every
@@ -48,14 +48,14 @@ class Payload:
         reads: list[tuple[int, Command]],
     ) -> None:
         self.batch = batch
-        """What `data` says; this node need not read it when it is applied."""
+        """The decoded form of `data`, so that the origin need not decode its own entry."""
         self.term = term
-        """The only term as whose entry it can enter the log."""
+        """The only term in which this payload can be appended."""
         self.data = data
         """The encoded batch; sent again byte for byte the same (rule P3)."""
         self.requests = requests
         self.reads = reads
-        """Local slots of all requests, by position in the whole batch (rule P6)."""
+        """The reads that run only on this node, by position in the whole batch (rule P6)."""
 
 
 class Proposals:
@@ -70,16 +70,16 @@ class Proposals:
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
-        """Of the newest payload made; equal to the last applied one when the window is empty."""
+        """Sequence number of the newest payload; equal to the last applied one when the window is empty."""
         self._progress_ms = 0
-        """When a payload was last handed on, sent again or applied."""
+        """When a payload was last proposed, resent or applied."""
         self._refused_ms = -1
         """When Raft last refused a payload; the next attempt waits for a tick after it."""
         self.level = 0
         """Feature level of the batches that are made from now on (`kv.protocol.features`)."""
         self.batching = WriteBatching(node, options)
         self.wait = Wait.NOT
-        """Until when the queue waits for others."""
+        """How long the queued requests wait for more."""
 
     def add(self, request: Request) -> None:
         """Queue a request's writes for the next payload."""
@@ -94,7 +94,7 @@ class Proposals:
 
     @property
     def depths(self) -> tuple[int, int]:
-        """Commands that wait for a payload, and payloads without a known fate."""
+        """The number of queued commands, and of payloads in flight."""
         return self._queued_commands, len(self._window)
 
     @property
@@ -103,7 +103,7 @@ class Proposals:
         return not self._queue and not self._window
 
     def flush(self, now_ms: int, disk_idle: bool) -> None:
-        """Make payloads of the queue, as far as bounds and open fates allow, and hand them to Raft."""
+        """Propose the queued requests as payloads, as far as limits and older payloads in flight allow."""
         node, window = self._node, self._window
         self.wait = Wait.NOT
         while self._queue and node.leader:
@@ -119,7 +119,7 @@ class Proposals:
                 return
 
     def _propose_next(self, now_ms: int) -> bool:
-        """Make one payload of the queue's head and hand it to Raft; False puts everything back."""
+        """Propose one payload from the head of the queue. On failure, requeue it and return False."""
         requests, commands, reads, askers = self._take()
         if not requests:
             return False
@@ -171,17 +171,17 @@ class Proposals:
         return requests, commands, reads, askers
 
     def _requeue(self, requests: Iterable[Request]) -> None:
-        """Put requests back before everything that waits, in their order; the answered ones are dropped."""
+        """Put requests back at the head of the queue, in order, dropping those already answered."""
         alive = [request for request in requests if request.replies is None]
         self._queue[:0] = alive
         self._queued_commands += sum(len(request.commands) for request in alive)
 
     def find(self, data: bytes) -> Payload | None:
-        """Return our oldest payload, if it is in an entry about to be applied."""
+        """Return our oldest payload in flight if it equals `data`, the payload about to be applied."""
         return self._window[0] if self._window and self._window[0].data == data else None
 
     def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
-        """Take our payload `sequence` off the window, with the share of `replies` of each open request."""
+        """Remove applied payload `sequence` from the window; yield its open requests with their replies."""
         if not self._window or self._window[0].batch.sequence != sequence:
             expected = self._window[0].batch.sequence if self._window else None
             raise InvariantError(f"own payload {sequence} ran while {expected} is the oldest in flight")
@@ -212,9 +212,9 @@ class Proposals:
             yield from [request for request in payload.requests if request.replies is None]
 
     def bury(self, term: Term) -> bool:
-        """Note that an entry of `term` was applied: older payloads in the window are dead (rule P1).
+        """Discard the payloads of terms before `term`, an entry of which was just applied (rule P1).
 
-        Their requests are queued again, first in line. Returns True when there were any.
+        They can never commit, so their requests return to the head of the queue. Returns True if any were.
         """
         window = self._window
         if not window or window[0].term >= term:
@@ -231,14 +231,14 @@ class Proposals:
         self._progress_ms = now_ms
         node = self._node
         if self._window and node.leader != node.id and self._window[0].term == node.term:
-            # All in one message: they run only in their order, and several might lose it on the way.
+            # Use one message: payloads run only in sequence, and separate messages could be reordered.
             node.propose_again([payload.data for payload in self._window], node.term)
 
     def tick(self, now_ms: int) -> tuple[list[Request], list[Request]]:
-        """Send again what made no progress, and return the requests whose deadline has passed.
+        """Resend payloads that made no progress, and return the requests whose deadline has passed.
 
-        The first list has those whose fate is open (they are in flight), the second those which have
-        certainly not been applied.
+        The first list holds requests in flight, whose outcome is unknown. The second holds those that were
+        certainly not applied.
         """
         if self._window and now_ms - self._progress_ms >= self._options.resend_ms:
             self.resend(now_ms)
@@ -264,7 +264,7 @@ def _overdue(requests: Iterable[Request], now_ms: int) -> list[Request]:
         if request.deadline_ms == FOR_EVER:
             continue
         if request.deadline_ms > now_ms:
-            break  # requests stand in the order of their deadlines, but for a few that were queued again
+            break  # requests are ordered by deadline, except for a few that were requeued
         if request.replies is None:
             late.append(request)
     return late

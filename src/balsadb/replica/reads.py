@@ -1,16 +1,16 @@
-"""Reads of this node: one read-index question for many (rules R1-R4), and how old its state may be.
+"""Linearizable reads by ReadIndex (rules R1-R4), and a bound on the staleness of the local state.
 
     waiting (requests) -> asked (context) -> confirmed (index) -> applied >= index: run
 
-`batching/reads.py` decides how many share a question.
+A `Question` is one ReadIndex request; `batching/reads.py` decides how many reads share it.
 
-A question is never asked twice: when its answer may be lost, its requests go back to `waiting` and join a
-new question with a new context, so that a late answer to the old one confirms nothing (rule R3).
+A ReadIndex request is never resent. If its response may be lost, its reads return to `waiting` and join a new
+request with a new context, so that a late response to the old one confirms nothing (rule R3).
 
-A question says more than its reads need: when its answer is applied, this node has everything that any client
-was told to be done before the question was asked. That is the only proof of it. A message of the leader
-proves nothing of the kind: it may have been under way for long, and its sender may have been deposed
-meanwhile. So a node asks now and then even without reads, and always knows how old its own state is at most.
+ReadIndex also bounds staleness: once the read index is applied, this node has every write that was
+acknowledged before the request was sent. Other messages from the leader prove no such thing, since they may
+have been delayed and their sender deposed. So a node sends ReadIndex requests periodically even without
+reads.
 """
 
 from __future__ import annotations
@@ -46,22 +46,22 @@ class Reads:
         self._probe_ms, self._idle_probe_ms = options.probe_ms, options.idle_probe_ms
         self._waiting: list[Request] = []
         self._asked: dict[int, Question] = {}
-        """By context; in the order asked."""
+        """ReadIndex requests in flight, by context, in the order sent."""
         self._confirmed: deque[tuple[Index, Term, Question]] = deque()
-        """Waiting for the applied index; in the order confirmed, with the term of the leader."""
+        """Confirmed reads that wait for their index to be applied, as (index, leader's term, reads)."""
         self._context = 0
         self._asked_last_ms: int | None = None
-        """When the newest question was asked."""
+        """When the newest ReadIndex request was sent."""
         self._batching = ReadBatching(options)
         self.wait = Wait.NOT
-        """Until when reads wait for others."""
+        """How long the queued reads wait for more."""
         self.watched = False
-        """Whether a READONLY read was answered since the last question: clients see how old the state is."""
+        """True if a READONLY read was served since the last ReadIndex request, so staleness matters."""
         self._fresh_ms: int | None = None
-        """Everything committed until then has been applied here; None before the first proof."""
+        """Everything committed before this time has been applied here; None until the first confirmation."""
 
     def add(self, request: Request) -> None:
-        """Let a request join the next question; never one that has left already (rule R3)."""
+        """Queue a read for the next ReadIndex request. It never joins one already sent (rule R3)."""
         self._waiting.append(request)
 
     @property
@@ -71,20 +71,19 @@ class Reads:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether requests wait for a question."""
+        """Tell whether reads are queued for the next ReadIndex request."""
         return bool(self._waiting)
 
     def stale_ms(self, now_ms: int) -> int | None:
-        """Return how old the applied state is at most: what was committed earlier than that is in it.
+        """Return an upper bound on the staleness of the applied state, in milliseconds.
 
-        None: that is not known, because nothing was confirmed since the start. Both ends are moments of this
-        node's own monotonic clock, which counts whole milliseconds, and the one begun counts as well.
+        Returns None if nothing was confirmed since startup. The bound is measured on this node's monotonic
+        clock alone, and rounded up to a whole millisecond.
         """
         return None if self._fresh_ms is None else max(0, now_ms - self._fresh_ms) + 1
 
     def flush(self, now_ms: int) -> None:
-        """Ask for a read index for all waiting requests together, or because the last question was long
-        ago."""
+        """Send one ReadIndex request for all queued reads, or as a periodic staleness probe."""
         if self._confirmed and self._confirmed[0][1] != self._node.term:
             self._confirm_anew()
         last = self._asked_last_ms
@@ -111,10 +110,10 @@ class Reads:
             self._waiting = requests
 
     def confirm(self, states: Iterable[ReadState]) -> None:
-        """Take the answers of Raft; an unknown context belongs to a question that was given up.
+        """Handle ReadIndex responses. An unknown context belongs to an abandoned request.
 
-        An answer serves every older question too: its index was taken after their reads began. So the
-        reads of one connection never run in another order than asked (rule P6).
+        A response also confirms all older requests, since its index was taken after their reads began. So the
+        reads of one connection never run out of order (rule P6).
         """
         for state in states:
             newest, clock_ms = state.context, state.clock_ms
@@ -128,7 +127,7 @@ class Reads:
                 self._batching.answered(len(question.requests), len(self._waiting))
 
     def drop(self, contexts: Iterable[int]) -> None:
-        """Let the requests of lost questions, and of all asked after them, join the next one (rule P6)."""
+        """Requeue the reads of lost ReadIndex requests, and of all sent after them (rule P6)."""
         first = min((context for context in contexts if context in self._asked), default=None)
         if first is None:
             return
@@ -138,10 +137,10 @@ class Reads:
         self._waiting[:0] = back
 
     def _confirm_anew(self) -> None:
-        """Let confirmed requests ask again, since the leader that confirmed them is gone.
+        """Requeue the confirmed reads, because the leader that confirmed them is gone.
 
-        A new leader confirms at its own first entry (rule R1). If that entry is lost with its leader, the log
-        may not get that far as long as no client writes, and all later reads would wait behind.
+        A new leader's read index is its own first entry (rule R1). If that entry is lost with its leader, the
+        log may not reach that index until a client writes, which would block all later reads.
         """
         back = [request for _, _, question in self._confirmed for request in question.requests]
         back += [request for question in self._asked.values() for request in question.requests]
@@ -160,7 +159,7 @@ class Reads:
         return requests
 
     def tick(self, now_ms: int) -> Iterator[Request]:
-        """Give up questions without an answer, and yield the open requests whose deadline has passed."""
+        """Abandon unanswered ReadIndex requests, and yield the reads whose deadline has passed."""
         lost = [
             context
             for context, question in self._asked.items()
@@ -168,7 +167,7 @@ class Reads:
         ]
         if lost:
             self.drop(lost)
-        # Without a leader nothing leaves `waiting` but by its deadline, and that may last for days.
+        # Drop timed-out reads: without a leader, which may last for days, nothing else shrinks the queue.
         self._waiting = [request for request in self._waiting if request.replies is None]
         for request in self.everything():
             if request.deadline_ms <= now_ms:

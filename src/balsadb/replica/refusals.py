@@ -1,4 +1,4 @@
-"""What clients are told when a replica does not do what they ask."""
+"""The error replies for requests that a replica can't serve."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another 
 
 
 def unresolved(index: Index) -> ErrorReply:
-    """Say that an entry has failed and that the nodes can't tell by themselves whether it may be skipped."""
+    """Return the error reply for a failed entry that only an operator can decide to skip."""
     return ErrorReply(
         b"CLUSTERDOWN log entry %d has failed on this node, and no node can go on; run balsadb doctor; "
         b"nothing was done" % index
@@ -36,7 +36,7 @@ def unresolved(index: Index) -> ErrorReply:
 
 
 def too_new(holder: NodeId | None) -> ErrorReply:
-    """Say why a command can't be used yet."""
+    """Return the error reply for a command above the cluster's feature level; `holder` is the old node."""
     if holder is None:
         return ErrorReply(b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done")
     return ErrorReply(
@@ -46,5 +46,5 @@ def too_new(holder: NodeId | None) -> ErrorReply:
 
 
 def removed_refusal(node: NodeId) -> ErrorReply:
-    """Say to a client of a removed node what is the matter (rule P5)."""
+    """Return the error reply for clients of a removed node (rule P5)."""
     return ErrorReply(b"CLUSTERDOWN node %d was removed from this cluster; connect to another one" % node)

@@ -1,11 +1,10 @@
-"""Gets a node going again whose state has diverged, or on which an entry has raised (rules S9, S10).
+"""Recovers a node whose state has diverged, or on which an entry has raised (rules S9, S10).
 
-    an entry has raised here and ...
-        no node has applied it      the leader appends a verdict, and all nodes skip the command
-        another node has            this one takes a snapshot from it
-    a majority has another checksum this one takes a snapshot from one of them
+* An entry raised, and no node has applied it: the leader appends a verdict, and all nodes skip the command.
+* An entry raised, but another node has applied it: this node installs a snapshot from that node.
+* A majority has another checksum: this node installs a snapshot from one of them.
 
-All this while the node takes part in Raft as ever: its log is sound.
+The node keeps taking part in Raft throughout, since its log is intact.
 """
 
 from __future__ import annotations
@@ -31,16 +30,15 @@ from balsadb.replica.refusals import DIVERGED, REPAIRING, unresolved
 from balsadb.replica.reports import Reports
 
 URGENT_TICKS: Final = 5
-"""Between two reports while this process may not apply entries."""
+"""Ticks between reports while this process may not apply entries."""
 STAND_BACK_MS: Final = 1_000
-"""A node that has not got to an entry at which a majority has failed so long ago lets the verdict pass
-without it."""
+"""A node that still lags this long after an entry failed on a majority stops holding up the verdict."""
 DISPUTE_MS: Final = 3_000
-"""A difference that lasts longer has no majority: a node that is outvoted says so sooner."""
+"""A checksum mismatch that lasts this long has no majority: an outvoted node would have reported sooner."""
 
 
 class Repair:
-    """Decides, from the reports of all nodes."""
+    """Decides on verdicts and repair snapshots, from the reports of all nodes."""
 
     def __init__(
         self,
@@ -62,15 +60,15 @@ class Repair:
         self.due = True
         """True when there is something to review."""
         self.refusal: ErrorReply | None = None
-        """What clients are told while the state is of no use to them, and won't be in a moment."""
+        """The error reply for clients while the state is unusable and won't recover quickly."""
         self.donor: NodeId = NO_NODE
         """The node that is asked for a snapshot."""
         self.dispute: Disputed | None = None
-        """A difference that no majority decides."""
+        """The current checksum mismatch, if no majority settles it."""
         self.applied_elsewhere: Index = 0
         """The last entry that another process has applied, as far as is known."""
         self.held_snapshots: dict[NodeId, Index] = {}
-        """Followers that wait for one until this leader's state is beyond doubt."""
+        """Snapshots withheld until this leader's state is confirmed, as follower -> minimum index."""
         self._agreeing: list[NodeId] = []
         """The nodes from which this one has diverged."""
         self._leader = NO_NODE
@@ -79,7 +77,7 @@ class Repair:
         self._failure: tuple[Fault | None, int] = None, 0
         self._awaited: tuple[Index, int] = 0, 0
         self._difference_ms = -1
-        """Since when this node has its fault, a majority waits at an entry, and another node differs."""
+        """When the checksum mismatch began; `_failure` and `_awaited` hold their own start times."""
 
     def tick(self) -> None:
         """Let one tick pass."""
@@ -132,7 +130,7 @@ class Repair:
             index = min([checksums.first_difference(one) for one in agreeing if one in differing])
             self._agreeing, self.dispute = agreeing, None
             self._gate.diverge(index)
-            self._checkpoints.wanted = True  # what is kept aside is the whole state
+            self._checkpoints.wanted = True  # so that the copy set aside holds the whole diverged state
             effects.incidents.append(Diverged(index, tuple(agreeing)))
         elif lasts and (self.dispute is None or self.dispute.others != tuple(sorted(differing))):
             index = min([checksums.first_difference(one) for one in differing])
@@ -140,12 +138,12 @@ class Repair:
             effects.incidents.append(self.dispute)
 
     def _choose_donor(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
-        """Ask a node for a snapshot, if only that helps and one has it."""
+        """Choose a node to request a snapshot from, if only a snapshot can repair this one."""
         node, gate, differing = self._node, self._gate, self._checksums.differing()
         least = max(gate.reached, 0 if gate.fault is None else gate.fault.index)
         able = [one for one, report in others.items() if not report.diverged and report.applied >= least]
         if gate.diverged:
-            # One that agreed with the majority; when they are gone, any whose state is not this node's.
+            # Prefer a node of the agreeing majority; if they are gone, any that differs from this one.
             able = [one for one in able if one in self._agreeing] or [one for one in able if one in differing]
             if self._checkpoints.durable_index < self._machine.applied_index:
                 able = []
@@ -180,17 +178,17 @@ class Repair:
 
     @property
     def may_send_snapshots(self) -> bool:
-        """Tell whether this node's state is beyond doubt. A copy of it would count as a vote for it."""
+        """Tell whether this node's checksum is undisputed. A copy of its state would be a vote for it."""
         return not self._gate.diverged and self._checksums.is_backed(self._node.id, self._node.core.halves)
 
     def send_snapshot(self, follower: NodeId, least: Index, effects: Effects) -> None:
-        """As leader, have a follower sent a snapshot as of `least` or later, once that is allowed."""
+        """As leader, send `follower` a snapshot at index `least` or later, once that is allowed."""
         if not self.may_send_snapshots:
             self.held_snapshots[follower] = least
         elif self._checkpoints.durable_index >= least:
             effects.snapshots.append((follower, least))
         else:
-            self._checkpoints.wanted = True  # it will ask again
+            self._checkpoints.wanted = True  # Raft will ask for the snapshot again
 
     def _donate(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
         """Send a snapshot to the nodes that ask this one."""
@@ -201,7 +199,7 @@ class Repair:
             self.send_snapshot(*self.held_snapshots.popitem(), effects)
         for one, report in others.items():
             least = max(report.reached, report.failed)
-            # One that has diverged has chosen this one, by a majority or by an operator's word.
+            # A diverged node chose this donor by majority, or because the operator trusts it.
             if report.donor == self._node.id and (may_send or (report.diverged and not self._gate.diverged)):
                 if self._checkpoints.durable_index >= least:
                     effects.snapshots.append((one, least))
@@ -209,7 +207,7 @@ class Repair:
                     self._checkpoints.wanted = effects.again = True
 
     def _stand_back(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
-        """Keep no verdict waiting while this node is far behind, or is being sent a snapshot."""
+        """Give up this node's admission while it lags or receives a snapshot, to unblock a verdict."""
         failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms
@@ -238,7 +236,7 @@ class Repair:
             gate.follow()
 
     def _may_force(self, failed: Index, reports: dict[NodeId, ApplyReport]) -> bool:
-        """Tell whether an operator has had a majority skip an entry, and no living node has applied it."""
+        """Tell whether an operator has told a majority to skip an entry that no live node has applied."""
         node = self._node
         members = node.configuration.everyone()
         forced = [one for one, report in reports.items() if report.forced and report.failed == failed]

@@ -52,7 +52,7 @@ from balsadb.replica.request import Request, RequestKind
 from balsadb.replica.wait_command import WaitCommands
 from balsadb.replica.waiters import FOR_EVER, Waiters
 
-# Found once here: to look into an enumeration takes longer than the rest of a request's way.
+# Cached, because an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
@@ -60,9 +60,9 @@ _LONG_WRITE: Final = RequestKind.LONG_WRITE
 _COPIES: Final = RequestKind.COPIES
 
 WAITING_MS: Final = 1_000
-"""For so long a node counts as one whose clients wait, after the last one did: most wait again soon."""
+"""A node still counts as having waiting clients for this long after the last one: most soon wait again."""
 READY_ROUNDS_MAX: Final = 16
-"""Rounds of Raft work in one turn; after that the event loop gets its share and the turn goes on later."""
+"""Rounds of Raft `Ready` processing per turn, after which the replica yields to the event loop."""
 
 
 class Replica:
@@ -82,10 +82,10 @@ class Replica:
     ) -> None:
         """Put a server together.
 
-        `boot` counts the starts of a process on this data directory and was raised and synced before
-        (rule P2). `store_id` and `client_address` are this node's own identity. `fresh_cluster_id` is 16
-        random bytes: the name of the cluster, should this node become its first leader (rule W5). `log_bytes`
-        is how much log there is that a durable checkpoint could let go.
+        `boot` counts the process starts on this data directory, and was incremented and synced beforehand
+        (rule P2). `store_id` and `client_address` are this node's identity. `fresh_cluster_id` is 16 random
+        bytes that become the cluster id if this node is the first leader (rule W5). `log_bytes` is the size
+        of the existing log that a checkpoint would allow to be compacted.
         """
         self.node = node
         self.machine = machine
@@ -140,9 +140,9 @@ class Replica:
         self._observed = machine.observed
         self._observed.awaited = self._waiters.by_name
         self._listened = False
-        """True while clients of this node listen to channels."""
+        """True while this node has Pub/Sub subscribers."""
         self._waited_ms = -WAITING_MS
-        """When clients of this node last waited for whatever entries may bring."""
+        """When this node last had subscribers, tracking clients or blocked clients."""
         node.note_ahead(machine.ahead_ms)
 
     # ------------------------------------------------------------------- state
@@ -159,7 +159,7 @@ class Replica:
 
     @property
     def levels(self) -> dict[NodeId, int]:
-        """Up to which feature level each node knows commands; the driver adds the others."""
+        """The highest feature level that each node supports; the driver adds the peers."""
         return self._levels.by_node
 
     @property
@@ -179,12 +179,12 @@ class Replica:
 
     @property
     def is_broken(self) -> bool:
-        """Tell whether the state holds a part of an entry that has raised, and is about to be rolled back."""
+        """Tell whether an entry has raised partway through, so that the state awaits a rollback."""
         return self._executor.broken
 
     @property
     def running(self) -> Index:
-        """The entry that is being applied, for one who looks on from another thread; 0 for none."""
+        """Index of the entry being applied, for an observer on another thread; 0 for none."""
         return self._executor.running
 
     @property
@@ -195,7 +195,7 @@ class Replica:
 
     @property
     def has_work(self) -> bool:
-        """Tell whether a turn would do anything now, if the disk is idle; cheaply, and True when in doubt."""
+        """Tell whether a turn with an idle disk would do anything. Cheap, and True when in doubt."""
         node, executor = self.node, self._executor
         return bool(
             self.requests.finished
@@ -214,8 +214,7 @@ class Replica:
 
     @property
     def depths(self) -> dict[str, int]:
-        """What waits at each stage: commands for a payload, payloads for the log, reads for a confirmation
-        and for keys from the disk, entries to be applied. Counted when asked."""
+        """The queue depth of each stage of the write and read paths, computed on demand."""
         commands, payloads = self._proposals.depths
         return {
             "proposal_commands": commands,
@@ -226,10 +225,9 @@ class Replica:
         }
 
     def stale_ms(self, now_ms: int) -> int | None:
-        """Return how old what a READONLY read sees now may be, at most; None when that is not known.
+        """Return an upper bound on the staleness of a READONLY read, or None if it is unknown.
 
-        Whatever a client was told to be done before this node's clock said `now_ms` less the answer is in the
-        applied state.
+        The applied state has every write acknowledged before `now_ms` minus the result, on this node's clock.
         """
         return self._reads.stale_ms(max(self.now_ms, now_ms))
 
@@ -243,8 +241,8 @@ class Replica:
     def submit(self, request: Request, now_ms: int = 0) -> None:
         """Take a request. It comes back, answered, in `Effects.finished` of this or a later turn.
 
-        `now_ms` is when it came, if that is later than the last turn. After a pause of the process the last
-        turn may be so long ago that the deadline of a request that has just come would be over.
+        `now_ms` is the arrival time, if that is after the last turn. Following a process pause, a deadline
+        counted from the last turn could already have passed.
         """
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
@@ -272,7 +270,7 @@ class Replica:
         elif self._executor.loading:
             requests.refuse(request, LOADING)
         elif request.deadline_ms <= self.now_ms:
-            requests.refuse(request, NOT_APPLIED)  # it waited behind others of its connection all the time
+            requests.refuse(request, NOT_APPLIED)  # it timed out in its connection's backlog
         elif request.kind is _WRITE:
             if self.machine.level < NEWEST and self._levels.is_early(request):
                 refusal = self._levels.hold(request)
@@ -308,19 +306,19 @@ class Replica:
             self.requests.finish(request, [reply])
 
     def time_commands(self, stopwatch: Stopwatch | None) -> None:
-        """Let a stopwatch time the commands that run here, or none."""
+        """Set the stopwatch that times the commands run on this node; None turns timing off."""
         self._observed.stopwatch = stopwatch
 
     def listen(self, wanted: bool) -> None:
-        """Note whether clients of this node listen to channels."""
+        """Record whether this node has Pub/Sub subscribers."""
         self._listened = wanted
 
     def track(self, wanted: bool) -> None:
-        """Note what happens to any key, or only to those for which commands wait."""
+        """Choose whether changes are recorded for all keys, or only for keys that commands block on."""
         self._observed.want(wanted, self._observed.following)
 
     def unblock(self, request: Request, refusal: ErrorReply | None = None) -> bool:
-        """End the wait of a command; False when it does not wait, or is about to get something."""
+        """Unblock a command. Return False if it is not blocked, or is already being retried."""
         blocked = self._waiters.forget(request)
         reply = self.durability.forget(request) if blocked is None else blocked.otherwise
         if blocked is None and reply is None:
@@ -330,12 +328,12 @@ class Replica:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """For how many keys commands wait, and for how many of them one does that needs it to stay."""
+        """The number of keys that commands are blocked on, and of those whose deletion would unblock one."""
         return self._waiters.keys
 
     @property
     def waiting(self) -> int:
-        """Commands that wait until a key has something for them, or until more nodes have their writes."""
+        """The number of blocked commands, including WAIT and WAITAOF."""
         return len(self._waiters) + len(self.durability)
 
     def _move_backlogs(self) -> None:
@@ -352,7 +350,7 @@ class Replica:
     def step(self, message: Message) -> None:
         """Take a message of another node. Raises ProtocolError at a malformed one, which changed nothing."""
         if type(message) is Propose and self.node.role is Role.LEADER and message.term == self.node.term:
-            check_proposal(message)  # its sender is here only now
+            check_proposal(message)  # check now, while the error can be traced to its sender
             self._proposals.batching.nodes.hold(message, self.wall_ms, self.now_ms)
         elif type(message) is ApplyReport:
             self.repair.due |= self.repair.reports.take(message)
@@ -360,10 +358,10 @@ class Replica:
             self.node.step(message, self.wall_ms, self.now_ms)
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
-        """Note both clocks before messages are taken.
+        """Update both clocks before messages are processed.
 
-        The clock of another node is compared with ours at receipt; after a pause of the process the time of
-        the last turn would make it look fast.
+        A peer's clock is compared with ours on receipt. After a process pause, the stale time of the last
+        turn would make the peer's clock look fast.
         """
         self.now_ms, self.wall_ms = max(self.now_ms, now_ms), wall_ms
 
@@ -377,40 +375,41 @@ class Replica:
         self.node.fetched(fetch, entries)
 
     def take_snapshot(self) -> None:
-        """Make a checkpoint soon, and let the log before it go."""
+        """Request a checkpoint, and with it a log compaction."""
         self._checkpoints.wanted = True
 
     def checkpoint_written(self, checkpoint: Checkpoint, tail_first: Index) -> None:
-        """Note that the oldest checkpoint is in the base, durably; the log before it may go.
+        """Record that the oldest pending checkpoint is durable, and compact the log up to it.
 
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
         self._checkpoints.written(checkpoint, tail_first)
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
-        """Note that a follower is being sent the state as of `index`, of `size` bytes."""
+        """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
         self._checkpoints.sending(follower, index, size)
 
     def snapshot_ended(self, follower: NodeId, index: Index) -> None:
-        """Note that a follower has the state as of `index`, or, with 0, that it could not be sent."""
+        """Record that `follower` has received the snapshot at `index`; 0 means that the transfer failed."""
         self._checkpoints.sent(follower)
         self.node.snapshot_ended(follower, index)
 
     def transfer(self, to: NodeId = NO_NODE) -> NodeId:
-        """As leader, hand over to `to` or to the best follower. Return its id, or `NO_NODE`."""
+        """Transfer leadership to `to`, or to the best follower. Return the target's id, or `NO_NODE`."""
         return self.node.transfer_leadership(to)
 
     def begin_install(self, index: Index) -> bool:
-        """Prepare for the state as of `index`: nothing is applied and no checkpoint is made until `install`.
+        """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        False: not now, because this node has applied as much, leads, or still writes checkpoints.
+        Returns False if this node has already applied that far, is the leader, or is writing checkpoints.
         """
         return self._executor.begin_install(index)
 
     def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> bool:
-        """Go on from a state of another node, which is durably in place here (rule C4).
+        """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
-        `sessions` are those of the base, when they were read already (`kv.apply.machine.load_sessions`).
+        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
+        False, ignoring the snapshot, if this node has applied that far in the meantime.
 
         False: ignored, because this node has applied as much meanwhile.
         """
@@ -440,7 +439,7 @@ class Replica:
         is_sound = self._executor.is_sound
         if is_sound and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
-            self._checkpoints.wanted = True  # a start elects a leader before it has applied its log
+            self._checkpoints.wanted = True  # after a restart, the election precedes log replay
         if self._listened or self._observed.tracking or len(self._waiters):
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
@@ -488,7 +487,7 @@ class Replica:
         executor.prefetcher.forget_reads()
 
     def _leave_slow_disk(self) -> None:
-        """Hand over if a follower's disk is ahead of this one."""
+        """Transfer leadership to a follower whose durable log is ahead of this node's, if any."""
         ahead = {
             peer: match for peer, match in self.node.matches().items() if match > self.node.durable_index
         }
@@ -545,7 +544,7 @@ class Replica:
                 executor.answer_reads(effects, now_ms)
             take_committed = not (executor.handed or executor.installing or node.stateless)
             if not node.has_ready(disk_idle, take_committed):
-                # Commands that waited for a payload to run may have no later occasion to leave.
+                # Commands queued while a payload was in flight may get no other turn to be proposed in.
                 may_leave = self._proposals.waiting and machine.applied_index > before
                 if not (requests.ripe or may_leave or self.repair.has_work):
                     break
@@ -556,7 +555,7 @@ class Replica:
             if ready.committed:
                 executor.handed.extend(ready.committed)
                 if effects.messages or effects.write is not None:
-                    # Others and the disk get their work first: to apply entries may take a millisecond.
+                    # Start the network and disk I/O first, since applying may take a millisecond.
                     effects.again = True
                     self._applying.handed(effects.write is not None and self._may_apply_later)
                     executor.due.extend(reads.runnable(machine.applied_index))
@@ -580,7 +579,7 @@ class Replica:
         return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
 
     def _recover(self, effects: Effects) -> None:
-        """See to entries that have failed and states that differ, here or on other nodes (rules S9, S10)."""
+        """Handle failed entries and diverged states, here or on other nodes (rules S9, S10)."""
         executor, repair = self._executor, self.repair
         if executor.broken:
             executor.roll_back(effects)
@@ -590,7 +589,7 @@ class Replica:
             executor.suspects.clear_up_to(repair.applied_elsewhere)
 
     def _pass_requests(self, disk_idle: bool) -> None:
-        """Give Raft what clients want, and answer those whose wait is over."""
+        """Pass the queued requests to Raft, and answer those whose wait is over."""
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
         self._move_backlogs()
         if not self._changes.idle:
@@ -607,7 +606,7 @@ class Replica:
         proposals.batching.nodes.flush(self.wall_ms, now_ms)
 
     def _take(self, ready: Ready, effects: Effects) -> None:
-        """Pass on what Raft wants done, but for the committed entries."""
+        """Process a `Ready`, except for its committed entries."""
         if ready.write is not None:
             effects.write = ready.write
             self._disk.began(self.now_ms)
@@ -626,7 +625,7 @@ class Replica:
             self._reads.confirm(ready.reads)
 
     def _complete(self, effects: Effects) -> None:
-        """Add what has collected during the turn, and when the next one must come."""
+        """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
         executor, prefetcher = self._executor, self._executor.prefetcher
         self.requests.finished = []
         effects.touched, executor.touched = executor.touched, []
@@ -642,18 +641,18 @@ class Replica:
         effects.again |= Wait.LOOK in waits
 
     def awaits(self, prefetch: Prefetch) -> bool:
-        """Tell whether the records of these keys are still of use."""
+        """Tell whether the results of `prefetch` are still needed."""
         return prefetch is self._executor.prefetcher.under_way
 
     def prefetched(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
-        """Take the records of keys that were wanted."""
+        """Accept the results of `prefetch`."""
         self._executor.prefetcher.take(prefetch, records)
 
     # ------------------------------------------------------------------------- checkpoints
 
     @property
     def snapshot_index(self) -> Index:
-        """Index of the newest durable checkpoint: what a start begins with."""
+        """Index of the newest durable checkpoint, from which a restart recovers."""
         return self._checkpoints.durable_index
 
     @property
@@ -663,5 +662,5 @@ class Replica:
 
     @property
     def waits_for_checkpoints(self) -> bool:
-        """Tell whether committed entries wait until a checkpoint is written, and clients with them."""
+        """Tell whether applying, and therefore clients, are stalled until a checkpoint is written."""
         return self._executor.waits_for_checkpoints

@@ -1,4 +1,4 @@
-"""The reports in which nodes tell each other how their state machines are doing (rules S9, S10)."""
+"""The `ApplyReport`s in which nodes exchange their apply progress and checksums (rules S9, S10)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from balsadb.replica.checksums import Checksums
 from balsadb.replica.gate import ApplyGate
 
 REPORT_TICKS: Final = 25
-"""Between two reports when nothing happens."""
+"""Ticks between periodic reports."""
 SILENT_TICKS: Final = 100
-"""A node is silent when none has come for so long, or when its connection has closed. Ticks are counted and
-not time, so that a pause of this process makes no other node silent (rule B3)."""
+"""A node is silent after this many ticks without a report, or once its connection has closed.
+
+Counting ticks instead of time keeps a pause of this process from making its peers look silent (rule B3).
+"""
 
 
 class Reports:
-    """This node's own, and the newest of each other one."""
+    """Builds this node's reports, and keeps the newest report of each peer."""
 
     def __init__(
         self,
@@ -39,16 +41,16 @@ class Reports:
         self._levels = levels
         self._sequence = 0
         self._sent = 0
-        """The tick at which the last one was sent."""
+        """The tick at which the last report was sent."""
         self._applied = machine.applied_index
-        """How far the state had got then."""
+        """The applied index in the last report."""
         self._said: tuple[int, ...] = ()
-        """What else it said."""
+        """The fields of the last report whose change triggers a new one."""
         self.wanted = False
-        """True when one is to be sent although there is nothing new: the last one may have been lost."""
+        """True to send a report even if nothing is new, since the last one may have been lost."""
         self._newest: dict[NodeId, ApplyReport] = {}
         self._heard: dict[NodeId, int] = {}
-        """The tick at which each came."""
+        """The tick at which each peer's newest report arrived."""
 
     def take(self, report: ApplyReport) -> bool:
         """Take a report; tell whether it should be acted on before the next regular review."""
@@ -70,11 +72,11 @@ class Reports:
         self._heard[peer] = -SILENT_TICKS
 
     def is_silent(self, node: NodeId) -> bool:
-        """Tell whether a node may be dead. None is right after this one's start."""
+        """Tell whether a node may be dead. Right after startup, no peer counts as silent yet."""
         return node != self._node.id and self._node.core.now - self._heard.get(node, 0) >= SILENT_TICKS
 
     def current(self) -> dict[NodeId, ApplyReport]:
-        """Return those of the other nodes that are not silent, and stop comparing with the silent ones."""
+        """Return the reports of the peers that are not silent, and drop the checksums of the silent ones."""
         found: dict[NodeId, ApplyReport] = {}
         for node, report in self._newest.items():
             if self.is_silent(node):
@@ -85,11 +87,11 @@ class Reports:
 
     @property
     def due(self) -> bool:
-        """Tell whether one is to be sent whatever it says."""
+        """Tell whether a report must be sent even if nothing has changed."""
         return self.wanted or self._node.core.now - self._sent >= REPORT_TICKS
 
     def own(self, donor: NodeId, target: NodeId = NO_NODE, checksums: bytes = b"") -> ApplyReport:
-        """Return what this node has to say."""
+        """Build this node's report."""
         node, gate = self._node, self._gate
         fault = gate.fault
         return ApplyReport(
@@ -112,7 +114,7 @@ class Reports:
         )
 
     def send(self, donor: NodeId) -> list[Message]:
-        """Return a new one for each node that can read it, if one is due or there is news."""
+        """Return a report for each node that supports them, if one is due or something has changed."""
         node, gist = self._node, _gist(self.own(donor))
         if node.removed or (gist == self._said and not self.due):
             self.wanted = False
@@ -122,7 +124,7 @@ class Reports:
         reports: list[Message] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
             if self._levels.get(one, 0) >= ROBUST:
-                # Behind those of the last report, and for a node that lags from where it is.
+                # Send the checksums since the last report or, to a lagging node, since its applied index.
                 known = None if self.is_silent(one) else self._newest.get(one)
                 first = self._applied if known is None else min(self._applied, known.applied)
                 reports.append(self.own(donor, one, self._checksums.pack(first)))

@@ -1,9 +1,9 @@
 """What clients ask for, and the order within one connection (rule P6).
 
-A `Request` is the work of one piece of a connection's input: either reads alone, or writes with the reads
-that stand between them. A `ConnectionOrder` is one connection: it lets requests of one kind overlap (writes
-follow each other through the log, reads are answered in order) and makes a change of kind wait until what
-came before is answered. So `SET a 1` then `GET a` never answers the old value.
+A `Request` is a run of pipelined commands from one connection: either reads alone, or writes with the reads
+between them. A `ConnectionOrder` lets a connection's requests of the same kind overlap, since writes keep
+their order in the log and reads are answered in order. A request of another kind waits until the earlier ones
+are answered. So `SET a 1` followed by `GET a` never returns the old value.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class RequestKind(IntEnum):
     READ = 1
     """Linearizable reads, by read index."""
     WRITE = 2
-    """Through the log; may carry reads as local slots."""
+    """Writes, through the log. May include reads, which run only on this node."""
     STALE_READ = 3
     """Reads of a READONLY connection, answered from whatever this node has applied."""
     CHANGE = 4
@@ -33,12 +33,11 @@ class RequestKind(IntEnum):
     COPIES = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
-    """Of a `ConnectionOrder` alone, so that no write overtakes one that waits for its turn
-    (`long_writes.py`)."""
+    """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script (`long_writes.py`)."""
 
 
 class Request:
-    """One piece of a connection's input on its way to an answer."""
+    """A run of pipelined commands from one connection, and their replies once known."""
 
     __slots__ = (
         "answers",
@@ -78,49 +77,50 @@ class Request:
         self.order = order
         self.kind = kind
         self.commands = commands
-        """Of a WRITE: what goes into the log (flat, see `kv.protocol.batch`). Of a read: the reads in
-        order."""
+        """For a WRITE, the commands for the log (flat, see `kv.protocol.batch`); otherwise the reads."""
         self.reads = reads
-        """Of a WRITE: local slots (position in `commands`, command), ascending."""
+        """For a WRITE, the interleaved reads as (position in `commands`, command), ascending."""
         self.answers = answers
-        """How many replies it gets, besides its literals; a transaction gets one."""
+        """Number of replies, not counting `literals`. A transaction has one."""
         self.size = size
         """Bytes of all arguments."""
         self.asker: tuple[bytes, int, int] | None = None
-        """Of a WRITE: whose commands these are, by name and birth, and in which database; None: those of
-        `default` in database 0 (rule S7)."""
+        """For a WRITE, the caller as (user name, index of the user's creation, database).
+
+        None means user `default` in database 0 (rule S7).
+        """
         self.transaction = transaction
-        """Of a read: run all commands as one transaction with one list reply."""
+        """For a read: True to run all commands as one transaction with one array reply."""
         self.costly = False
-        """Of a read: it looks at many keys, so that other clients get their turn after it."""
+        """For a read: True if it scans many keys, so that the node yields to other clients after it."""
         self.scripts = False
         """True when there may be scripts among the commands, which may take long."""
         self.waits = False
-        """True for one command that may wait until one of its keys has something for it."""
+        """True if the request is a single blocking command."""
         self.leaving = False
-        """True when its client has gone, or will say no more: then it does not wait."""
+        """True if the client has disconnected or half-closed, in which case the command does not block."""
         self.literals: list[tuple[int, bytes]] | None = None
         """Replies known beforehand: (number of other replies before it, encoded reply), ascending."""
         self.context: Any = None
-        """The driver's own; never looked at here."""
+        """Opaque data of the driver."""
         self.tracker: Any = None
-        """Of a client that wants to hear when what it has read changes: the driver's own, as `context` is."""
+        """Opaque data of the driver, for a client with CLIENT TRACKING on."""
         self.seen_index = 0
-        """The changes up to this log index are in what it has read."""
+        """The request's reads reflect all changes up to this log index."""
         self.seen_keys: Sequence[bytes] = ()
-        """What its scripts have read; only kept while clients track keys."""
+        """The keys that its scripts have read; recorded only while clients track keys."""
         self.clock_ms = 0
-        """Of a read: the leader's clock when it was confirmed, which TTL subtracts (rule S6); 0: unknown."""
+        """For a read, the leader's clock at confirmation, against which TTL counts (rule S6); 0: unknown."""
         self.deadline_ms = 0
         """Monotonic time at which an answer is due, set on submission."""
         self.sent = False
-        """True once a payload with it was handed to Raft, so that its fate may be open."""
+        """True once it was proposed to Raft, so that its outcome may be unknown."""
         self.replies: list[Reply] | None = None
         """The answer; None while there is none. Never changed again once set."""
 
 
 class ConnectionOrder:
-    """The order of one connection. `owner` is whatever the driver wants to find again."""
+    """Keeps the requests of one connection in order. `owner` is opaque data of the driver."""
 
     __slots__ = ("answered", "backlog", "flying", "held_bytes", "kind", "owner", "written")
 
@@ -131,13 +131,13 @@ class ConnectionOrder:
         self.flying = 0
         """Requests dispatched and not answered."""
         self.backlog: deque[Request] = deque()
-        """Requests that wait for a change of kind; bounded by the connection, which stops reading."""
+        """Requests that wait for those of another kind to finish. The connection bounds it by not reading."""
         self.held_bytes = 0
         """Bytes of all requests of this connection that have no answer yet."""
         self.answered = 0
-        """In which payload its last write was answered; 0 when it has sent another one since."""
+        """Sequence number of the payload that answered its last write; 0 once it has sent another."""
         self.written = 0
-        """Log index of the newest entry with an answered write of it."""
+        """Log index of this connection's newest acknowledged write."""
 
     def admits(self, kind: RequestKind) -> bool:
         """Tell whether a request of `kind` may be dispatched now."""

@@ -1,7 +1,8 @@
-"""Names in the event log, before they run, the entries that may have ended the last process.
+"""Logs, before they run, the entries that may have crashed the previous process.
 
-A node that the kernel kills for its memory can't say at which entry. But after the restart that entry is
-among the first of its log that no process is known to have applied, and so the last line names it.
+A node killed by the OOM killer can't report which entry it was applying. After the restart, that entry is
+among the first that no process is known to have applied. If it kills the node again, the last line of the
+event log names it.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.incidents import Suspect
 
 SUSPECTS_MAX: Final = 256
-"""Entries behind the stored commit index that a start may name."""
+"""Maximum number of suspect entries after the stored commit index."""
 
 
 class Suspects:
-    """Those of one start."""
+    """The range of suspect entries after one startup."""
 
     def __init__(self, node: Node) -> None:
         self._first = node.commit_index + 1
@@ -29,11 +30,11 @@ class Suspects:
         self._first = max(self._first, index + 1)
 
     def has(self, index: Index) -> bool:
-        """Tell whether an entry is one of them."""
+        """Tell whether the entry at `index` is suspect."""
         return self._first <= index <= self._last
 
     def before(self, entry: Entry) -> Suspect | None:
-        """Return what has to be logged before an entry runs, once."""
+        """Return the incident to log before `entry` runs, or None if there is none or it was logged."""
         index = entry.index if self.has(entry.index) and entry.kind is EntryKind.COMMANDS else 0
         if index == self._named:
             return None

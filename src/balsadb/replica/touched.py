@@ -1,4 +1,4 @@
-"""What the entries of a turn have done to keys, for clients that keep copies of what they have read."""
+"""The keys that a turn's entries changed, for client-side caching (CLIENT TRACKING)."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from balsadb.replica.request import ConnectionOrder, Request
 
 
 class Touched:
-    """A key that was changed or taken away."""
+    """A key that was changed or deleted."""
 
     __slots__ = ("index", "key", "writer")
 
     def __init__(self, key: bytes | None, index: Index, writer: ConnectionOrder | None) -> None:
         self.key = key
-        """None for all keys."""
+        """The key, or None if all keys are invalidated."""
         self.index = index
-        """Of the entry. A client that read the key after this entry was applied knows the change."""
+        """Index of the entry. A client that read the key after it was applied has seen the change."""
         self.writer = writer
-        """The connection of this node that alone has changed it, if it was one."""
+        """The local connection that changed the key, if no other did in the same entry."""
 
 
 def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[Touched]:
-    """Return the keys that an entry has changed; `payload` is this node's own one that was in it, if any."""
+    """Return the keys that an entry changed. `payload` is the entry's payload if this node proposed it."""
     requests, ends = _places(payload)
     found: list[Touched] = []
     for name, (first, last) in changes.items():
@@ -38,7 +38,7 @@ def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[
 
 
 def note_reads(reads: list[tuple[int, bytes]], payload: Payload) -> None:
-    """Tell the requests of a payload what their scripts have read."""
+    """Record in each request of `payload` the keys that its scripts read."""
     requests, ends = _places(payload)
     for position, key in reads:
         request = requests[bisect_right(ends, position)]
@@ -46,6 +46,6 @@ def note_reads(reads: list[tuple[int, bytes]], payload: Payload) -> None:
 
 
 def _places(payload: Payload | None) -> tuple[list[Request], list[int]]:
-    """Return the requests of a payload, and before which position the commands of each end."""
+    """Return the requests of a payload, and the exclusive end position of each one's commands."""
     requests = [] if payload is None else payload.requests
     return requests, list(accumulate([len(request.commands) for request in requests]))

@@ -1,7 +1,7 @@
-"""WAIT and WAITAOF: on how many nodes' disks the writes of a connection are.
+"""WAIT and WAITAOF: counts the nodes on which a connection's writes are durable.
 
-Every answered write is on those of a majority. The leader knows how far the disk of each member is, and says
-so in its heartbeats. So every node can tell, a moment later than the leader, when the others have it, too.
+Every acknowledged write is durable on a majority. The leader knows each member's durable index and shares it
+in heartbeats, so any node can count the replicas, slightly later than the leader.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from balsadb.replica.request import Command, Request
 
 
 class WaitCommands:
-    """The connections that wait for more copies."""
+    """The WAIT and WAITAOF commands that are blocked until more replicas have their writes."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._waiting: dict[Request, tuple[Copies, int]] = {}
-        """Each with when its time is over; 0 for never."""
+        """For each request, its arguments and its deadline (0 for none)."""
 
     def __len__(self) -> int:
-        """Return how many wait."""
+        """Return the number of blocked commands."""
         return len(self._waiting)
 
     def add(self, request: Request, now_ms: int) -> Reply:
-        """Take a request; return its answer if that is known, or None."""
+        """Return the reply to `request` if it is already satisfied; otherwise block it and return None."""
         wanted = Copies(request.commands[0])
         reply = self._look(wanted, request.order.written)
         if reply is None:
@@ -36,11 +36,11 @@ class WaitCommands:
         return reply
 
     def copies(self, index: Index) -> tuple[int, int]:
-        """Return on how many disks the log is up to an index: this node's, and those of others."""
+        """Count the nodes whose log is durable up to `index`, as (this node, other nodes)."""
         return int(self._node.durable_index >= index), self._node.others_with(index)
 
     def count(self, argv: Command, index: Index) -> Reply:
-        """Answer at once, as within a transaction."""
+        """Return the reply without blocking, as inside a transaction."""
         return self._tell(Copies(argv), *self.copies(index))
 
     def _look(self, wanted: Copies, index: Index) -> Reply:
@@ -53,7 +53,7 @@ class WaitCommands:
         return [local, others] if wanted.files else others
 
     def go_on(self, now_ms: int) -> Iterator[tuple[Request, Reply]]:
-        """Take out those that have what they want, or no more time, with their answers."""
+        """Remove and yield the requests that are satisfied or have timed out, with their replies."""
         for request, (wanted, until_ms) in list(self._waiting.items()):
             reply = self._look(wanted, request.order.written)
             if reply is None and until_ms and until_ms <= now_ms:
@@ -63,11 +63,11 @@ class WaitCommands:
                 yield request, reply
 
     def forget(self, request: Request) -> Reply:
-        """Take out a request; return what it would hear if its time were over, or None if it is not here."""
+        """Remove a request and return its timeout reply, or None if it is not blocked here."""
         if self._waiting.pop(request, None) is None:
             return None
         return self.count(request.commands[0], request.order.written)
 
     def everything(self) -> list[tuple[Request, Reply]]:
-        """Take out all, with what is true now."""
+        """Remove and return all requests, each with the current count as its reply."""
         return [(request, self.forget(request)) for request in list(self._waiting)]

@@ -1,11 +1,10 @@
-"""Commands that wait until one of their keys has something for them: BLPOP and the like.
+"""The registry of blocked commands, such as BLPOP, by key and by timeout.
 
-Only this node knows of its waiting commands. A command gets into the log only when it may find something:
-when it arrives, and when an entry has changed one of its keys. So a client that waits costs no entries, a new
-leader has nothing to take over, and no element goes to a client that is not there any more.
+Only this node knows its blocked commands. A command enters the log only when it may find something: on
+arrival, and after an entry has changed one of its keys. So a blocked client costs no entries, a new leader
+has nothing to take over, and no element is handed to a client that has disconnected.
 
-Commands that wait for the same key are served in the order in which they came. One that is in the log again
-keeps its place.
+Commands blocked on the same key are served in arrival order. A command keeps its position during a retry.
 """
 
 from __future__ import annotations
@@ -21,14 +20,13 @@ from balsadb.kv.store.key_encoding import followed
 from balsadb.replica.request import Request
 
 FOR_EVER: Final = 2**62
-"""The end of a wait without a limit."""
+"""The deadline of a wait without a timeout."""
 SPARE_TIMES: Final = 64
-"""`_until` may hold this many entries more than twice the number of waiting commands before useless ones are
-removed."""
+"""Stale timeouts are purged once the heap exceeds twice the number of blocked commands by this many."""
 
 
 class Waiter:
-    """One command that waits."""
+    """One blocked command."""
 
     __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "under_way", "until_ms")
 
@@ -36,42 +34,42 @@ class Waiter:
         self, number: int, request: Request, awaited: BlockedOn, reply: Blocked, until_ms: int
     ) -> None:
         self.number = number
-        """In the order of coming."""
+        """Arrival order."""
         self.request = request
         self.awaited = awaited
         self.names: list[bytes] = []
-        """Of the records that it waits for."""
+        """The storage keys that the command is blocked on."""
         self.until_ms = until_ms
         self.reply = reply
-        """What it got when it ran last."""
+        """The result of the command's latest attempt."""
         self.under_way = False
-        """True while the command runs again."""
+        """True while the command is being retried."""
         self.gone = False
-        """True once it was answered, or its client is away."""
+        """True once the command was answered or its client disconnected."""
 
 
 class Waiters:
-    """All commands that wait at this node."""
+    """All commands blocked on this node."""
 
     def __init__(self) -> None:
         self.by_name: dict[bytes, dict[int, Waiter]] = {}
-        """By the name of a record, then by number, ascending. `SideEffects.awaited` looks into it."""
+        """Waiters by storage key, then by arrival order. Shared with `SideEffects.awaited`."""
         self._by_request: dict[Request, Waiter] = {}
         self._until: list[tuple[int, int, Waiter]] = []
-        """A heap of when their times are over."""
+        """A min-heap of timeouts."""
         self._number = 0
         self._prefixes: dict[int, dict[bytes, int]] = {}
-        """How many clients follow the changes of keys with a prefix, by its length and then by the prefix."""
+        """Number of blocked CHANGES commands, by prefix length and then by prefix."""
         self._needing = 0
-        """How many wait for something that must stay there."""
+        """Number of waiters that must also wake when their key is deleted or replaced."""
 
     def __len__(self) -> int:
-        """Return how many there are."""
+        """Return the number of blocked commands."""
         return len(self._by_request)
 
     @property
     def keys(self) -> tuple[int, int]:
-        """For how many keys commands wait, and for how many of them one does that needs it to stay."""
+        """The number of keys that commands are blocked on, and of those whose deletion would unblock one."""
         if not self._needing:
             return len(self.by_name), 0
         needed = [any(one.awaited.needed for one in waiters.values()) for waiters in self.by_name.values()]
@@ -79,17 +77,17 @@ class Waiters:
 
     @property
     def times(self) -> int:
-        """How many times are kept: those of commands that wait, and some of others that are gone."""
+        """The size of the timeout heap, including stale items of finished commands."""
         return len(self._until)
 
     def find(self, request: Request) -> Waiter | None:
-        """Return what is known of a command that has waited before, or None."""
+        """Return the waiter of a request that has blocked before, or None."""
         return self._by_request.get(request)
 
     def park(
         self, request: Request, awaited: BlockedOn, names: list[bytes], reply: Blocked, now_ms: int
     ) -> Waiter:
-        """Let a command wait that has found nothing for the first time."""
+        """Block a command whose first attempt found nothing."""
         self._number += 1
         until_ms = now_ms + reply.timeout_ms if reply.timeout_ms else FOR_EVER
         waiter = self._by_request[request] = Waiter(self._number, request, awaited, reply, until_ms)
@@ -103,7 +101,7 @@ class Waiters:
         return waiter
 
     def park_again(self, waiter: Waiter, reply: Blocked) -> None:
-        """Let a command wait on that has found nothing once more."""
+        """Keep a command blocked after a retry found nothing."""
         waiter.reply, waiter.under_way = reply, False
 
     def _enter(self, waiter: Waiter, names: list[bytes]) -> None:
@@ -112,7 +110,7 @@ class Waiters:
             self.by_name.setdefault(name, {})[waiter.number] = waiter
 
     def following(self, changes: Sequence[Change]) -> list[bytes]:
-        """Return the names under which clients may wait that follow the keys of these changes."""
+        """Return the `by_name` keys of the CHANGES commands whose prefix matches one of `changes`."""
         return [
             followed(change.generation, change.key[:length])
             for length, counts in self._prefixes.items()
@@ -121,22 +119,22 @@ class Waiters:
         ]
 
     def rename(self, names_of: Callable[[BlockedOn], list[bytes]]) -> None:
-        """Have the records of the keys under their new names."""
+        """Rebuild the index after the storage keys of the awaited keys have changed."""
         self.by_name.clear()
         for waiter in self._by_request.values():  # in the order of coming
             self._enter(waiter, names_of(waiter.awaited))
 
     def _keep_time(self, waiter: Waiter) -> None:
-        """Remember when a command's time is over, and forget those that were answered before theirs."""
+        """Add a waiter's timeout to the heap, purging stale items if there are too many."""
         if len(self._until) > 2 * len(self) + SPARE_TIMES:
             self._until = [time for time in self._until if not time[2].gone]
             heapify(self._until)
         heappush(self._until, (waiter.until_ms, waiter.number, waiter))
 
     def wake(self, name: bytes, kind: int, count: int) -> list[Request]:
-        """Return the commands that are to run again, the oldest first, since a record was changed.
+        """Return the commands to retry, oldest first, after the record at storage key `name` changed.
 
-        They are up to `count` of those that wait for its kind, and all that need what may be gone.
+        These are up to `count` commands that wait for type `kind`, and all that require the key to exist.
         """
         found: list[Request] = []
         for waiter in self.by_name.get(name, {}).values():
@@ -150,7 +148,7 @@ class Waiters:
         return found
 
     def overdue(self, now_ms: int) -> list[tuple[Request, Blocked]]:
-        """Take out the commands whose time is over, with their last replies; one that runs again is not."""
+        """Remove the timed-out commands, except those being retried; return them with their last results."""
         found: list[tuple[Request, Blocked]] = []
         later: list[Waiter] = []
         while self._until and self._until[0][0] <= now_ms:
@@ -167,7 +165,7 @@ class Waiters:
         return found
 
     def forget(self, request: Request) -> Blocked | None:
-        """Take out a command; return its last reply if it was waiting, and not under way again."""
+        """Remove a command. Return its last result if it was blocked and not being retried, else None."""
         waiter = self._by_request.pop(request, None)
         if waiter is None:
             return None
@@ -188,5 +186,5 @@ class Waiters:
         return None if waiter.under_way else waiter.reply
 
     def everything(self) -> list[Request]:
-        """Return all commands that wait and are not under way."""
+        """Return all blocked commands that are not being retried."""
         return [waiter.request for waiter in self._by_request.values() if not waiter.under_way]

@@ -1,8 +1,8 @@
 """Whether a follower applies committed entries at once, or acknowledges the next ones first.
 
-A follower hears of a commit together with the next entries. If it applies at once, and that takes longer than
-its sync, the leader waits: a batch of scripts would run on the leader and then on the follower before the
-next one is committed. Acknowledging first lets both run at the same time.
+A follower learns of a commit together with the next entries. If it applies at once and that takes longer than
+its fsync, the leader waits: a batch of scripts would run on the leader and then on the follower before the
+next batch commits. Acknowledging first lets both nodes apply in parallel.
 """
 
 from __future__ import annotations
@@ -10,21 +10,21 @@ from __future__ import annotations
 from typing import Final
 
 COSTLY_BYTES: Final = 48 * 1024
-"""Entries that cost as much as to write this take longer than a sync."""
+"""Applying entries that cost this many written bytes takes longer than an fsync."""
 
 
 class ApplyBatching:
-    """Guesses that the next entries cost as much as the last ones."""
+    """Predicts that the next entries cost as much to apply as the last ones."""
 
     def __init__(self) -> None:
         self.waits = False
-        """True until the write under way is acknowledged, or until the next tick."""
+        """True while applying is deferred: until the pending log write is acknowledged or the next tick."""
         self._costly = False
 
     def applied(self, spent_bytes: int) -> None:
-        """Note what the entries of a turn have cost."""
+        """Record the cost of the entries applied in one turn."""
         self._costly = spent_bytes >= COSTLY_BYTES
 
     def handed(self, may_wait: bool) -> None:
-        """Note that entries are committed. `may_wait`: a write begins, and no client needs them."""
+        """Record a commit. `may_wait`: a log write is starting, and no local client needs the entries."""
         self.waits = may_wait and self._costly

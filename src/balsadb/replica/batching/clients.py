@@ -1,16 +1,16 @@
-"""Whether writes that could leave at once wait a moment for clients that were just answered.
+"""Decides whether ready writes wait briefly for the clients that were just answered.
 
-Many clients send a command, wait for its answer and send the next one. When a batch has run, its clients
-send their next commands within a fraction of a millisecond, while commands of other clients are waiting. If
-those leave at once, the clients stay split into two groups, each with a batch of its own. If they wait, there
-is one group and half the work, so that all clients are answered earlier.
+Many clients run a closed loop: send a command, await the reply, send the next. After a batch has run, its
+clients send again within a fraction of a millisecond, while other clients' commands are already queued.
+Proposing those at once keeps the clients split into two groups with a batch each. Waiting merges the groups
+and halves the work, which lowers the latency for all.
 
-How long the clients take depends on the machine, so the wait continues as long as commands follow each other
-closely.
+Client turnaround depends on the machine, so the wait lasts as long as commands keep arriving in quick
+succession.
 
-A wrong guess costs time, because clients may pause between two commands. So commands wait only if most
-clients of the batch before were back by the time the next one had run. After waits in vain the next batches
-leave at once, and more of them each time.
+A wrong guess adds latency, because clients may pause between commands. So commands wait only if most clients
+of the previous batch had sent again by the time the next one ran. After an unsuccessful wait, waiting backs
+off exponentially.
 """
 
 from __future__ import annotations
@@ -22,15 +22,16 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
-"""Once this many tenths of the expected commands have arrived, the first look without a new one ends the
-wait."""
+"""Once this many tenths of the expected commands have arrived, a poll without a new one ends the wait."""
 BACK_SHARE: Final = 3 / 4
-"""Commands are expected when this share of the clients that were answered before came back at once."""
+"""Wait only if this fraction of the previously answered clients sent their next command promptly."""
 PATIENCE: Final = 2
-"""No wait takes longer than this many times the batch before. A client that comes later loses less by waiting
-for the next batch than all others by waiting for it."""
+"""Longest wait, as a multiple of the previous batch's latency.
+
+A slower client loses less by joining the next batch than all the others would by waiting for it.
+"""
 PAUSE_MAX: Final = 255
-"""After waits in vain up to this many batches leave without a wait."""
+"""Maximum backoff: batches proposed without waiting after an unsuccessful wait."""
 
 
 class ClientBatching:
@@ -39,23 +40,23 @@ class ClientBatching:
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._enough = 0
-        """Once this many commands wait, no others are expected. 0: none are."""
+        """Number of queued commands at which the wait may end; 0 if none are expected."""
         self._all_back = 0
-        """The number of commands when all clients are back."""
+        """Number of queued commands once every answered client has sent again."""
         self._seen = 0
-        """How many of them there were at the last look."""
+        """Number of queued commands at the last poll."""
         self._until_ms = self._since_ms = 0
-        """Until when commands wait at most, and when the last one came since clients were answered."""
+        """The deadline of the wait, and the time of the latest reply or arrival."""
         self._pause = 0
-        """Batches that leave without a wait after the next wait in vain."""
+        """Current backoff: batches that won't wait after the next unsuccessful wait."""
         self._left = 0
-        """How many of them are left."""
+        """Batches that remain of the current backoff."""
         self._watched = self._newest = 0
-        """Number of the batch whose clients are watched, and of the newest one when they were answered."""
+        """Sequence numbers of the batch whose clients are tracked, and of the newest batch when it ran."""
         self._clients = self._back = 0
-        """How many connections had a part in it, and how many have sent something since."""
+        """Connections in the tracked batch, and how many of them have sent a write since."""
         self._regular = True
-        """True when most of the clients that were watched before came back at once."""
+        """True if most clients of the previously tracked batch sent again promptly."""
 
     def came(self, order: ConnectionOrder) -> None:
         """Note that a connection has sent a write."""
@@ -77,7 +78,7 @@ class ClientBatching:
 
         `newest` is the number of the newest batch that was made.
         """
-        if batch > self._newest:  # it left after the last ones were answered, so they could be back
+        if batch > self._newest:  # proposed after the tracked batch ran, so its clients had time
             self._regular = self._back >= BACK_SHARE * self._clients
             self._watched, self._newest, self._clients, self._back = batch, newest, 0, 0
             for request in requests:
@@ -94,11 +95,11 @@ class ClientBatching:
             self._enough = self._all_back * TENTHS_ENOUGH // 10 if self._regular else 0
 
     def wait(self, waiting: int, now_ms: int) -> Wait:
-        """Tell how long the `waiting` commands, with no batch under way, should wait for more."""
+        """Return how long the `waiting` commands should wait for more, with no batch in flight."""
         if not self._enough:
             return Wait.NOT
         more = waiting > self._seen
-        if more:  # others may be right behind, however slow this machine is
+        if more:  # more may follow, however slow this machine is
             self._seen, self._since_ms = waiting, now_ms
         options = self._options
         if waiting < min(self._enough, options.collect_commands_min):

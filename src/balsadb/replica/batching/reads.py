@@ -1,9 +1,8 @@
-"""Whether the reads that wait on this node ask for a read index now.
+"""Decides when the queued reads send a ReadIndex request.
 
-Every question costs this node and another one as much as some reads do. So while many clients read, reads
-that arrive during a question wait for its answer, and then for the clients that it answers, which read again
-at once; all of them share the next question. Few reads never wait: that would only delay them, and there is
-processor time enough.
+A ReadIndex request costs this node and a peer as much as several reads. Under load, reads that arrive while
+one is in flight wait for its response, and then for the answered clients to read again, so that all share the
+next request. A few reads never wait: there is CPU to spare, and waiting would only add latency.
 """
 
 from __future__ import annotations
@@ -14,25 +13,25 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 
 LOOKS_MAX: Final = 8
-"""Reads wait for this many turns at most for clients that read again."""
+"""Maximum number of turns that reads wait for answered clients to read again."""
 
 
 class ReadBatching:
-    """Is asked before each question, and told about each answer."""
+    """Consulted before each ReadIndex request, and notified of each response."""
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._together = 0
-        """How many reads there were at the last answer."""
+        """Reads confirmed or queued at the last ReadIndex response."""
         self._seen = 0
-        """How many waited at the last look since then."""
+        """Reads queued at the last poll since that response."""
         self._looks = 0
-        """How many more looks there may be."""
+        """Polls that remain before the wait ends."""
 
     def wait(self, waiting: int, under_way: int, asked_ms: int | None, now_ms: int) -> Wait:
-        """Tell until when this many reads wait, while `under_way` others wait for their answer.
+        """Return how long the `waiting` reads should wait, while `under_way` reads await a read index.
 
-        `asked_ms` is when the newest open question was asked; None: there is none.
+        `asked_ms` is when the newest unanswered ReadIndex request was sent, or None.
         """
         options = self._options
         if (
@@ -49,5 +48,5 @@ class ReadBatching:
         return Wait.NOT
 
     def answered(self, reads: int, waiting: int) -> None:
-        """Note that this many reads have their answer, while others wait."""
+        """Record that `reads` reads were confirmed while `waiting` others are queued."""
         self._together, self._seen, self._looks = reads + waiting, 0, LOOKS_MAX

@@ -6,13 +6,13 @@ from enum import IntEnum
 
 
 class Wait(IntEnum):
-    """Until when commands wait for others."""
+    """How long commands wait for others to join their batch."""
 
     NOT = 0
-    """They leave now."""
+    """Send them now."""
     PROGRESS = 1
-    """Until something that is under way has ended, which begins a turn by itself."""
+    """Until something in flight completes, which triggers a turn anyway."""
     BRIEFLY = 2
-    """Until the next turn, which must come within `return_ms_max`, whether anything happens or not."""
+    """Until the next turn, which must come within `return_ms_max` even without an event."""
     LOOK = 3
-    """Until the next turn, which must follow at once: others are arriving right now."""
+    """Until the next turn, which must follow at once: poll for commands that are arriving right now."""

@@ -1,4 +1,4 @@
-"""Whether the writes that wait on this node become a batch now."""
+"""Decides when the queued writes of this node are proposed as a batch."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 LONE_REQUESTS: Final = 2
-"""Two clients alone don't wait for each other's batches: taking turns, each would be half as fast."""
+"""Up to this many requests don't wait for a batch in flight: alternating would halve their throughput."""
 
 
 class WriteBatching:
-    """Is asked before each batch, and told about each one that leaves or is answered."""
+    """Consulted before each batch, and notified when one is proposed or answered."""
 
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
         self._node = node
@@ -25,15 +25,15 @@ class WriteBatching:
         self.nodes = NodeBatching(node, options)
         """Batches of other nodes wait there for this node's, while it leads."""
         self._left_ms = 0
-        """When the newest batch left."""
+        """When the newest batch was proposed."""
 
     def wait(self, requests: int, commands: int, under_way: int, disk_idle: bool, now_ms: int) -> Wait:
-        """Tell until when this many requests, with this many commands, wait.
+        """Return how long the queued `requests`, which hold `commands` commands, should wait.
 
-        `under_way` is how many have left and have no answer yet.
+        `under_way` is the number of requests in flight.
         """
         if under_way:
-            # Larger batches answer all clients earlier, also those that wait for them.
+            # Larger batches lower the latency of all clients, including those that wait.
             options = self._options
             busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
             if busy and commands < options.collect_commands_min and under_way + requests > LONE_REQUESTS:
@@ -51,12 +51,12 @@ class WriteBatching:
         self._clients.came(order)
 
     def left(self, now_ms: int) -> None:
-        """Note that a batch has left."""
+        """Record that a batch was proposed."""
         self._left_ms = now_ms
 
     def answered(
         self, batch: int, newest: int, requests: list[Request], commands: int, waiting: int, now_ms: int
     ) -> None:
-        """Note that a batch has run, as `ClientBatching.answered`."""
+        """Record that a batch has run; see `ClientBatching.answered`."""
         took_ms = now_ms - self._left_ms
         self._clients.answered(batch, newest, requests, commands, waiting, took_ms, now_ms)
