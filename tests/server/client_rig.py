@@ -118,4 +118,4 @@ class Rig:
     def pass_time(self, milliseconds: int) -> None:
         """Let time pass, and the registry look for stuck or idle clients."""
         self.replica.now_ms += milliseconds
-        self.registry.sweeper.sweep(self.registry.sweeper.to_look_at())
+        self.registry.sweeper.sweep(self.registry.sweeper.to_check())

@@ -313,7 +313,7 @@ BEFORE_A_LOG_IN = (
         "a connection that has logged out keeps the limits of a logged-in client",
         "server/clients/test_preauth_connection.py::test_after_a_reset_the_limits_are_those_of_a_stranger",
         (
-            "server.clients.net.connection:ClientConnection._become_stranger",
+            "server.clients.net.connection:ClientConnection._return_to_preauth",
             "transport, eof = self.transport, self._eof",
             "return",
         ),

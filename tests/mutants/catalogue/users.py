@@ -77,7 +77,7 @@ USERS = (
         "any user may change the members",
         "S7",
         "server/clients/test_acl_gate.py::test_what_does_not_go_through_the_state_machine_is_refused_here",
-        ("server.clients.dispatch.acl_gate:AclGate.sort", "account.refuse(argv)", "None"),
+        ("server.clients.dispatch.acl_gate:AclGate.dispatch", "account.refuse(argv)", "None"),
     ),
     scripted(
         "a log-in is decided by a state that lags",
@@ -103,7 +103,11 @@ USERS = (
         "a password in a ONCE is in the log",
         "S7",
         "server/auth/test_users.py::test_a_password_gets_nowhere",
-        ("server.clients.dispatch.dispatcher:Dispatcher.sort", "elif command is _ONCE and", "elif False and"),
+        (
+            "server.clients.dispatch.dispatcher:Dispatcher.dispatch",
+            "elif command is _ONCE and",
+            "elif False and",
+        ),
     ),
     scripted(
         "a new user may run every command",
@@ -143,7 +147,7 @@ USERS = (
         "a deleted user keeps the connection",
         "S7",
         "server/clients/test_acl_gate.py::test_a_user_who_is_gone_loses_the_connection_with_the_next_command",
-        ("server.clients.dispatch.acl_gate:AclGate.sort", "group.closing = True", "pass"),
+        ("server.clients.dispatch.acl_gate:AclGate.dispatch", "group.closing = True", "pass"),
     ),
     scripted(
         "the operator can be locked out by a command",
@@ -283,7 +287,7 @@ USERS = (
         "S7",
         "server/auth/test_users.py::test_a_user_who_loses_the_right_to_a_channel_hears_no_more_of_it",
         (
-            "server.clients.net.registry:ClientRegistry.may_give",
+            "server.clients.net.registry:ClientRegistry.may_run",
             "if client.user == DEFAULT or self.logins is None:",
             "if True:",
         ),

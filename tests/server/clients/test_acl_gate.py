@@ -12,7 +12,7 @@ from balsadb.replica.request import ConnectionOrder
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.dispatch import acl_gate
-from balsadb.server.clients.dispatch.acl_gate import AclGate, AuthGate, sorter
+from balsadb.server.clients.dispatch.acl_gate import AclGate, AuthGate, dispatch_for
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
@@ -36,23 +36,23 @@ class Client:
 
     def log_in(self, user):
         self.state.user = user
-        self.sort = sorter(self.accounts, self.state, self.dispatcher, self.counts)
+        self.dispatch = dispatch_for(self.accounts, self.state, self.dispatcher, self.counts)
 
     def groups(self, *commands):
         """Sort all of these, as a connection does, and return the pieces."""
         left = [command.split() for command in commands]
         groups = []
         while left:
-            groups.append(self.sort(left))
+            groups.append(self.dispatch(left))
             assert groups[-1].taken > 0
             del left[: groups[-1].taken]
         return groups
 
 
 def test_each_user_has_what_stands_before_him():
-    assert isinstance(Client(b"").sort.__self__, AuthGate)
-    assert isinstance(Client(b"default").sort.__self__, Dispatcher)
-    assert isinstance(Client(b"reader").sort.__self__, AclGate)
+    assert isinstance(Client(b"").dispatch.__self__, AuthGate)
+    assert isinstance(Client(b"default").dispatch.__self__, Dispatcher)
+    assert isinstance(Client(b"reader").dispatch.__self__, AclGate)
 
 
 def test_what_is_refused_keeps_its_place_among_what_is_not():
@@ -99,7 +99,7 @@ def test_a_user_who_is_gone_loses_the_connection_with_the_next_command(end):
         client.users.remove([b"reader"])
     if end == "made again":
         client.users.change(b"reader", [b"on", b"+@all", b"~*"], b"salt", 9)
-    group = client.sort([[b"GET", b"a"], [b"SET", b"a", b"1"]])
+    group = client.dispatch([[b"GET", b"a"], [b"SET", b"a", b"1"]])
     assert group.literals == [(0, b"-NOAUTH Authentication required.\r\n")]
     assert group.closing
     assert not group.answers
@@ -131,7 +131,7 @@ def test_refused_commands_are_counted():
 
 def test_a_guard_does_not_look_at_the_same_commands_over_and_over(monkeypatch):
     """A group may end after each command that the node answers by itself; the rest is sorted again."""
-    monkeypatch.setattr(acl_gate, "GUARDED_COMMANDS_MAX", 10)
+    monkeypatch.setattr(acl_gate, "CHECKED_COMMANDS_MAX", 10)
     monkeypatch.setattr("balsadb.server.clients.dispatch.command_group.LOCAL_NS_MAX", 0)
     client = Client(b"reader")
     asked = []

@@ -13,8 +13,8 @@ from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.net import connection, memory_limit, scheduler, timeouts
 from balsadb.server.clients.net.connection import (
+    DEFERRED_SLICE_BYTES,
     INPUT_SLICE_BYTES,
-    LATE_SLICE_BYTES,
     STUCK_MS_MAX,
     UNSENT_BYTES_HIGH,
 )
@@ -113,10 +113,10 @@ def test_a_sweep_looks_only_at_clients_that_may_hold_something():
     talking.data_received(b"PING\r\n")
     begun.data_received(b"*1\r\n")
     rig.registry.flush()
-    looked_at = rig.registry.sweeper.to_look_at()
+    looked_at = rig.registry.sweeper.to_check()
     assert set(looked_at) == {talking, begun}
     rig.registry.sweeper.sweep(looked_at)
-    assert rig.registry.sweeper.to_look_at() == [begun]
+    assert rig.registry.sweeper.to_check() == [begun]
 
 
 def test_a_command_that_comes_byte_by_byte_is_given_up_although_something_always_comes():
@@ -213,7 +213,7 @@ def test_a_turn_takes_so_many_commands_and_the_rest_has_its_turn_later():
     for client, _ in clients:
         client.data_received(PINGS)
     slice_max = INPUT_SLICE_BYTES // 6 + 1
-    slice_late_max = LATE_SLICE_BYTES // 6 + 1
+    slice_late_max = DEFERRED_SLICE_BYTES // 6 + 1
     taken = rig.registry.scheduler.commands_processed
     assert taken <= TURN_COMMANDS_MAX + slice_max
     turns = 0
@@ -256,7 +256,7 @@ def test_every_client_that_waits_has_its_share_before_another_one_has_two():
     for _ in range(20):
         rig.registry.flush()
         shares = [len(transport.sent) for _, transport in clients]
-        share = (LATE_SLICE_BYTES // 6 + 1) * len(b"+PONG\r\n")
+        share = (DEFERRED_SLICE_BYTES // 6 + 1) * len(b"+PONG\r\n")
         assert max(shares) - min(shares) <= 2 * share
 
 
@@ -282,7 +282,7 @@ def test_input_that_takes_long_has_so_much_time_of_a_turn_and_the_rest_waits(mon
         rig.wakes = 0
         rig.registry.flush()
         turns += 1
-    assert turns >= 3 * 4_000 * 6 // LATE_SLICE_BYTES, "each turn takes one slice of one client"
+    assert turns >= 3 * 4_000 * 6 // DEFERRED_SLICE_BYTES, "each turn takes one slice of one client"
 
 
 def test_the_time_that_input_took_in_one_turn_is_no_part_of_the_next_one(monkeypatch):
@@ -432,12 +432,12 @@ def test_a_question_of_the_node_itself_does_not_end_the_look_at_its_clients(told
     assert all("did not finish a command" in message for message in told)
 
 
-@pytest.mark.parametrize("step", ["_look_at", "flush", "go_on"])
+@pytest.mark.parametrize("step", ["_check", "flush", "run_slice"])
 def test_a_client_at_which_the_node_fails_is_closed_and_all_others_are_served(told, monkeypatch, step):
     rig = Rig()
     clients = [rig.connect() for _ in range(4)]
     bad = clients[1][0]
-    owner = timeouts.Sweeper if step == "_look_at" else type(bad)
+    owner = timeouts.Sweeper if step == "_check" else type(bad)
     real = getattr(owner, step)
 
     def fail(*arguments) -> None:

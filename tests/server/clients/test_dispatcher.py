@@ -50,12 +50,12 @@ def argv(text: str) -> list[bytes]:
     return text.encode().split()
 
 
-def sort(dispatcher, *lines):
-    return dispatcher.sort([argv(line) for line in lines])
+def dispatch(dispatcher, *lines):
+    return dispatcher.dispatch([argv(line) for line in lines])
 
 
 def test_reads_alone_make_a_read(dispatcher):
-    group = sort(dispatcher, "GET a", "MGET a b")
+    group = dispatch(dispatcher, "GET a", "MGET a b")
     request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.READ
     assert request.commands == [argv("GET a"), argv("MGET a b")]
@@ -63,11 +63,13 @@ def test_reads_alone_make_a_read(dispatcher):
 
 
 def test_reads_of_a_readonly_connection_are_stale_reads(dispatcher):
-    assert sort(dispatcher, "GET a").request(ConnectionOrder(), readonly=True).kind is RequestKind.STALE_READ
+    assert (
+        dispatch(dispatcher, "GET a").request(ConnectionOrder(), readonly=True).kind is RequestKind.STALE_READ
+    )
 
 
 def test_reads_among_writes_ride_as_local_slots(dispatcher):
-    group = sort(dispatcher, "GET a", "SET a 1", "GET a", "SET b 2", "GET b")
+    group = dispatch(dispatcher, "GET a", "SET a 1", "GET a", "SET b 2", "GET b")
     request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.WRITE
     assert request.commands == [argv("SET a 1"), argv("SET b 2")]
@@ -80,12 +82,12 @@ def test_what_is_no_command_is_not_kept():
     state = ClientState(1)
     dispatcher = Dispatcher(state, VIEW, CommandCounts())
     for line, last in (("GET a", b"GET"), ("MyPassword-1234", b""), ("get", b"get"), ("GET a", b"GET")):
-        sort(dispatcher, line)
+        dispatch(dispatcher, line)
         assert state.last_command == last
 
 
 def test_errors_are_answered_in_their_place(dispatcher):
-    group = sort(dispatcher, "GET a", "NOSUCH x", "GET", "SET a 1")
+    group = dispatch(dispatcher, "GET a", "NOSUCH x", "GET", "SET a 1")
     assert [count for count, _ in group.literals] == [1, 1]
     assert group.literals[0][1].startswith(b"-ERR unknown command 'NOSUCH'")
     assert group.literals[1][1] == b"-ERR wrong number of arguments for 'get' command\r\n"
@@ -93,14 +95,14 @@ def test_errors_are_answered_in_their_place(dispatcher):
 
 
 def test_a_transaction_with_a_write_is_one_block_in_the_log(dispatcher):
-    group = sort(dispatcher, "MULTI", "SET a 1", "GET a", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "SET a 1", "GET a", "EXEC")
     assert [reply for _, reply in group.literals] == [b"+OK\r\n", b"+QUEUED\r\n", b"+QUEUED\r\n"]
     assert group.writes == [[b"EXEC", b"2"], argv("SET a 1"), argv("GET a")]
     assert group.answers == 1
 
 
 def test_a_transaction_of_reads_alone_is_a_read(dispatcher):
-    group = sort(dispatcher, "MULTI", "GET a", "GET b", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "GET a", "GET b", "EXEC")
     request = group.request(ConnectionOrder(), readonly=False)
     assert request.kind is RequestKind.READ
     assert request.transaction
@@ -109,7 +111,7 @@ def test_a_transaction_of_reads_alone_is_a_read(dispatcher):
 
 
 def test_a_transaction_of_reads_beside_other_commands_goes_through_the_log(dispatcher):
-    group = sort(dispatcher, "MULTI", "GET a", "EXEC", "GET b", "SET c 1", "GET c")
+    group = dispatch(dispatcher, "MULTI", "GET a", "EXEC", "GET b", "SET c 1", "GET c")
     request = group.request(ConnectionOrder(), readonly=False)
     assert request.commands == [[b"EXEC", b"1"], argv("GET a"), argv("SET c 1")]
     assert request.reads == [(2, argv("GET b")), (3, argv("GET c"))]
@@ -117,10 +119,10 @@ def test_a_transaction_of_reads_beside_other_commands_goes_through_the_log(dispa
 
 
 def test_a_transaction_may_come_in_pieces(dispatcher):
-    sort(dispatcher, "MULTI")
-    sort(dispatcher, "SET a 1")
-    assert sort(dispatcher, "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 1")]
-    assert sort(dispatcher, "SET b 1").writes == [argv("SET b 1")]
+    dispatch(dispatcher, "MULTI")
+    dispatch(dispatcher, "SET a 1")
+    assert dispatch(dispatcher, "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 1")]
+    assert dispatch(dispatcher, "SET b 1").writes == [argv("SET b 1")]
 
 
 ABORTED = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
@@ -150,7 +152,7 @@ ABORTED = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
     ],
 )
 def test_multi_says_what_redis_says(dispatcher, lines, last):
-    group = sort(dispatcher, *lines)
+    group = dispatch(dispatcher, *lines)
     assert group.literals[-1][1] == last
     assert not group.answers
 
@@ -162,16 +164,16 @@ WHY = b"-EXECABORT Transaction discarded because of: "
 def test_an_exec_that_is_refused_ends_the_transaction(dispatcher, end):
     """A client that does not look at errors must not queue what it means to run."""
     watch(dispatcher, [b"7:0"], "a")
-    group = sort(dispatcher, "MULTI", "SET a 1", end, "SET b 1")
+    group = dispatch(dispatcher, "MULTI", "SET a 1", end, "SET b 1")
     assert group.literals[2][1].startswith(WHY if "ONCE" not in end else b"-ERR Command not allowed")
     assert group.writes == [argv("SET b 1")]
     assert dispatcher.transactions.current is None
-    assert sort(dispatcher, "MULTI", "SET a 2", "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 2")]
+    assert dispatch(dispatcher, "MULTI", "SET a 2", "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 2")]
 
 
 @pytest.mark.parametrize(("end", "why"), [("EXEC", WHY), ("ONCE i 1 1 EXEC", b"-")])
 def test_so_does_one_that_its_user_may_not_run(dispatcher, end, why):
-    sort(dispatcher, "MULTI", "SET a 1")
+    dispatch(dispatcher, "MULTI", "SET a 1")
     group = dispatcher.refuse(argv(end), ErrorReply(b"NOPERM no"))
     assert group.literals == [(0, why + b"NOPERM no\r\n")]
     assert dispatcher.transactions.current is None
@@ -180,7 +182,7 @@ def test_so_does_one_that_its_user_may_not_run(dispatcher, end, why):
 def test_what_a_node_can_answer_for_itself_is_answered_inside_a_transaction(dispatcher):
     """In its place among the others, when those are done."""
     lines = ["MULTI", "PING", "SET a 1", "ECHO x", "UNWATCH", "GET a", "PING y", "EXEC", "GET b"]
-    group = sort(dispatcher, *lines)
+    group = dispatch(dispatcher, *lines)
     assert [reply for _, reply in group.literals[1:]] == [b"+QUEUED\r\n"] * 6
     assert group.writes == [[b"EXEC", b"2"], argv("SET a 1"), argv("GET a")]
     assert (group.taken, group.answers) == (8, 1)
@@ -190,11 +192,11 @@ def test_what_a_node_can_answer_for_itself_is_answered_inside_a_transaction(disp
 
 
 def test_settings_of_the_node_can_be_asked_for_and_changed_inside_a_transaction(dispatcher):
-    sort(dispatcher, "MULTI", "CONFIG SET hz 20", "CONFIG SET maxmemory 1")
-    group = sort(dispatcher, "CONFIG GET hz", "EXEC")
+    dispatch(dispatcher, "MULTI", "CONFIG SET hz 20", "CONFIG SET maxmemory 1")
+    group = dispatch(dispatcher, "CONFIG GET hz", "EXEC")
     assert group.literals[-1][1].startswith(b"*3\r\n+OK\r\n-ERR CONFIG SET failed")
     assert group.literals[-1][1].endswith(b"$2\r\nhz\r\n$2\r\n20\r\n")
-    group = sort(dispatcher, "MULTI", "CONFIG SET notify-keyspace-events KEA")
+    group = dispatch(dispatcher, "MULTI", "CONFIG SET notify-keyspace-events KEA")
     assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
 
 
@@ -205,7 +207,7 @@ def test_caching_is_about_the_next_command_or_transaction(dispatcher):
         """Return of each group whether its keys are remembered."""
         found, left = [], [argv(line) for line in lines]
         while left:
-            group = dispatcher.sort(left)
+            group = dispatcher.dispatch(left)
             found.append(group.tracker is not None)
             del left[: group.taken]
         return found
@@ -219,28 +221,28 @@ def test_caching_is_about_the_next_command_or_transaction(dispatcher):
 
 
 def test_a_transaction_that_needs_no_replica_asks_none(dispatcher):
-    group = sort(dispatcher, "MULTI", "PING", "ECHO x", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "PING", "ECHO x", "EXEC")
     assert group.literals[-1][1] == b"*2\r\n+PONG\r\n$1\r\nx\r\n"
     assert not group.answers
 
 
 def test_a_transaction_has_a_bound(dispatcher):
-    sort(dispatcher, "MULTI")
-    group = dispatcher.sort([argv("SET a 1")] * (QUEUED_COMMANDS_MAX + 1))
+    dispatch(dispatcher, "MULTI")
+    group = dispatcher.dispatch([argv("SET a 1")] * (QUEUED_COMMANDS_MAX + 1))
     assert group.literals[-1][1] == b"-ERR transaction is too large\r\n"
-    assert sort(dispatcher, "EXEC").literals[-1][1].startswith(b"-EXECABORT")
+    assert dispatch(dispatcher, "EXEC").literals[-1][1].startswith(b"-EXECABORT")
 
 
 def test_quit_ends_the_piece(dispatcher):
-    group = sort(dispatcher, "SET a 1", "QUIT", "SET b 1")
+    group = dispatch(dispatcher, "SET a 1", "QUIT", "SET b 1")
     assert group.closing
     assert group.writes == [argv("SET a 1")]
     assert group.literals == [(1, b"+OK\r\n")]
 
 
 def test_the_digest_goes_through_the_log(dispatcher):
-    assert sort(dispatcher, "RAFT DIGEST").writes == [[b"RAFT.DIGEST"]]
-    assert sort(dispatcher, "raft digest 7").reads == [(0, [b"RAFT.DIGESTAT", b"7"])]
+    assert dispatch(dispatcher, "RAFT DIGEST").writes == [[b"RAFT.DIGEST"]]
+    assert dispatch(dispatcher, "raft digest 7").reads == [(0, [b"RAFT.DIGESTAT", b"7"])]
 
 
 # ------------------------------------------------------------------------- WATCH
@@ -248,21 +250,21 @@ def test_the_digest_goes_through_the_log(dispatcher):
 
 def watch(dispatcher, versions, *keys):
     """Send a WATCH and let it find versions."""
-    group = sort(dispatcher, " ".join(["WATCH", *keys]))
+    group = dispatch(dispatcher, " ".join(["WATCH", *keys]))
     assert group.reads == [(0, [b"RAFT.VERSIONS", *map(str.encode, keys)])]
     return group.then(versions)
 
 
 def test_a_watch_ends_its_piece_so_that_its_versions_are_known_to_what_follows(dispatcher):
     """Rule S7."""
-    group = sort(dispatcher, "SET a 1", "WATCH a b a", "MULTI", "SET a 2", "EXEC")
+    group = dispatch(dispatcher, "SET a 1", "WATCH a b a", "MULTI", "SET a 2", "EXEC")
     assert (group.taken, group.answers, group.then is None) == (2, 2, False)
     assert group.reads == [(1, [b"RAFT.VERSIONS", b"a", b"b"])]
 
 
 def test_an_exec_carries_what_is_watched_as_conditions(dispatcher):
     assert watch(dispatcher, [b"7:0", b"0"], "a", "b") == OK
-    group = sort(dispatcher, "MULTI", "SET a 2", "EXEC", "MULTI", "SET a 3", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "SET a 2", "EXEC", "MULTI", "SET a 3", "EXEC")
     assert group.writes == [
         [b"EXEC", b"1", b"a", b"7:0", b"b", b"0"],
         argv("SET a 2"),
@@ -273,22 +275,25 @@ def test_an_exec_carries_what_is_watched_as_conditions(dispatcher):
 
 def test_a_watched_exec_of_reads_or_of_nothing_is_compared_too(dispatcher):
     watch(dispatcher, [b"7:0"], "a")
-    assert sort(dispatcher, "MULTI", "GET b", "EXEC").writes == [[b"EXEC", b"1", b"a", b"7:0"], argv("GET b")]
+    assert dispatch(dispatcher, "MULTI", "GET b", "EXEC").writes == [
+        [b"EXEC", b"1", b"a", b"7:0"],
+        argv("GET b"),
+    ]
     watch(dispatcher, [b"7:0"], "a")
-    assert sort(dispatcher, "MULTI", "EXEC").writes == [[b"EXEC", b"0", b"a", b"7:0"]]
+    assert dispatch(dispatcher, "MULTI", "EXEC").writes == [[b"EXEC", b"0", b"a", b"7:0"]]
 
 
 @pytest.mark.parametrize("end", [["UNWATCH"], ["MULTI", "DISCARD"], ["MULTI", "NOSUCH", "EXEC"], ["RESET"]])
 def test_what_ends_watching(dispatcher, end):
     watch(dispatcher, [b"7:0"], "a")
-    sort(dispatcher, *end)
-    assert sort(dispatcher, "MULTI", "SET a 2", "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 2")]
+    dispatch(dispatcher, *end)
+    assert dispatch(dispatcher, "MULTI", "SET a 2", "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 2")]
 
 
 def test_a_key_that_changed_between_two_watches_lets_exec_do_nothing(dispatcher):
     watch(dispatcher, [b"7:0"], "a")
     watch(dispatcher, [b"8:0", b"1:1"], "a", "b")
-    group = sort(dispatcher, "MULTI", "SET a 2", "EXEC", "MULTI", "SET a 3", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "SET a 2", "EXEC", "MULTI", "SET a 3", "EXEC")
     assert group.literals[2][1] == b"*-1\r\n"
     assert group.writes == [[b"EXEC", b"1"], argv("SET a 3")]
 
@@ -297,26 +302,26 @@ def test_a_watch_without_an_answer_lets_exec_do_nothing(dispatcher):
     """A client that does not look at errors must not lose an update."""
     refusal = ErrorReply(b"TRYAGAIN not now")
     assert watch(dispatcher, refusal, "a") is refusal
-    group = sort(dispatcher, "MULTI", "SET a 2", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "SET a 2", "EXEC")
     assert (group.writes, group.literals[-1][1]) == ([], b"*-1\r\n")
 
 
 def test_a_watch_inside_multi_is_refused_and_the_transaction_goes_on(dispatcher):
-    group = sort(dispatcher, "MULTI", "WATCH a", "SET a 1", "EXEC")
+    group = dispatch(dispatcher, "MULTI", "WATCH a", "SET a 1", "EXEC")
     assert group.literals[1][1] == b"-ERR WATCH inside MULTI is not allowed\r\n"
     assert group.writes == [[b"EXEC", b"1"], argv("SET a 1")]
 
 
 def test_watched_keys_are_bounded(dispatcher):
-    group = dispatcher.sort([[b"WATCH", *[b"%d" % number for number in range(WATCHED_KEYS_MAX + 1)]]])
+    group = dispatcher.dispatch([[b"WATCH", *[b"%d" % number for number in range(WATCHED_KEYS_MAX + 1)]]])
     assert group.literals[0][1].startswith(b"-ERR too many keys are watched")
-    group = dispatcher.sort([[b"WATCH", b"x" * (WATCHED_BYTES_MAX + 1)]])
+    group = dispatcher.dispatch([[b"WATCH", b"x" * (WATCHED_BYTES_MAX + 1)]])
     assert group.literals[0][1].startswith(b"-ERR too many keys are watched")
-    assert sort(dispatcher, "MULTI", "SET a 1", "EXEC").literals[-1][1] == b"*-1\r\n"
+    assert dispatch(dispatcher, "MULTI", "SET a 1", "EXEC").literals[-1][1] == b"*-1\r\n"
 
 
 def test_a_random_key_is_drawn_by_chance_of_the_node(dispatcher):
-    group = sort(dispatcher, "RANDOMKEY", "RANDOMKEY")
+    group = dispatch(dispatcher, "RANDOMKEY", "RANDOMKEY")
     [(_, first), (_, second)] = group.reads
     assert first[0] == b"RAFT.RANDOMKEY"
     assert len(first[1]) == 8
@@ -325,37 +330,37 @@ def test_a_random_key_is_drawn_by_chance_of_the_node(dispatcher):
 
 def test_what_only_one_node_can_answer_is_refused_inside_multi(dispatcher):
     for line in ("SCAN 0", "KEYS *", "RANDOMKEY", "INFO", "CLIENT ID", "AUTH x"):
-        group = sort(dispatcher, "MULTI", line, "EXEC")
+        group = dispatch(dispatcher, "MULTI", line, "EXEC")
         assert group.literals[1][1] == b"-ERR Command not allowed inside a transaction\r\n"
         assert group.literals[2][1].startswith(b"-EXECABORT")
 
 
 def test_a_command_to_run_once_is_a_write(dispatcher):
-    group = sort(dispatcher, "ONCE id 1 1 GET a", "SESSION OPEN n 5000", "GET a")
+    group = dispatch(dispatcher, "ONCE id 1 1 GET a", "SESSION OPEN n 5000", "GET a")
     assert group.writes == [argv("ONCE id 1 1 GET a"), argv("SESSION OPEN n 5000")]
     assert group.reads == [(2, argv("GET a"))]
 
 
 @pytest.mark.parametrize("word", ["EXEC", "exec"])
 def test_a_transaction_may_end_by_an_exec_that_runs_once(dispatcher, word):
-    group = sort(dispatcher, "MULTI", "SET a 1", "GET a", f"ONCE id 7 5 {word}", "GET b")
+    group = dispatch(dispatcher, "MULTI", "SET a 1", "GET a", f"ONCE id 7 5 {word}", "GET b")
     assert [reply for _, reply in group.literals] == [b"+OK\r\n", b"+QUEUED\r\n", b"+QUEUED\r\n"]
     assert group.writes == [argv("ONCE.EXEC id 7 5 2"), argv("SET a 1"), argv("GET a")]
     assert group.answers == 2
 
 
 def test_reads_and_nothing_at_all_run_once_through_the_log_too(dispatcher):
-    assert sort(dispatcher, "MULTI", "GET a", "ONCE i 1 1 EXEC").writes == [
+    assert dispatch(dispatcher, "MULTI", "GET a", "ONCE i 1 1 EXEC").writes == [
         argv("ONCE.EXEC i 1 1 1"),
         argv("GET a"),
     ]
-    assert sort(dispatcher, "MULTI", "ONCE i 1 1 EXEC").writes == [argv("ONCE.EXEC i 1 1 0")]
+    assert dispatch(dispatcher, "MULTI", "ONCE i 1 1 EXEC").writes == [argv("ONCE.EXEC i 1 1 0")]
 
 
 @pytest.mark.parametrize("command", ["ONCE i 1 1 SET a 1", "SESSION OPEN n 5000"])
 def test_sessions_inside_a_transaction_are_refused_and_abort_it(dispatcher, command):
     for end in ("EXEC", "ONCE i 2 1 EXEC"):
-        group = sort(dispatcher, "MULTI", command, "SET a 1", end)
+        group = dispatch(dispatcher, "MULTI", command, "SET a 1", end)
         replies = [reply for _, reply in group.literals]
         assert replies[1] == b"-ERR Command not allowed inside a transaction\r\n"
         assert replies[3].startswith(b"-EXECABORT")
@@ -364,33 +369,33 @@ def test_sessions_inside_a_transaction_are_refused_and_abort_it(dispatcher, comm
 
 @pytest.mark.parametrize("text", ["RAFT ADD 4 h:1 h:2", "raft remove 3", "RAFT TRANSFER"])
 def test_what_the_whole_cluster_decides_has_a_piece_of_its_own(dispatcher, text):
-    group = sort(dispatcher, text, "GET a")
+    group = dispatch(dispatcher, text, "GET a")
     assert group.taken == 1
     request = group.request(ConnectionOrder(), readonly=False)
     assert (request.kind, request.commands, request.answers) == (RequestKind.CHANGE, [argv(text)], 1)
-    before = sort(dispatcher, "GET a", "NOSUCH", text)
+    before = dispatch(dispatcher, "GET a", "NOSUCH", text)
     assert (before.taken, before.change) == (2, None)
 
 
 def test_the_members_are_not_changed_inside_a_transaction(dispatcher):
-    group = sort(dispatcher, "MULTI", "RAFT REMOVE 3")
+    group = dispatch(dispatcher, "MULTI", "RAFT REMOVE 3")
     assert group.change is None
     assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
 
 
 def test_what_looks_at_many_keys_ends_its_piece(dispatcher):
     """One connection may ask for thousands of them at once; between two others get their turn."""
-    group = sort(dispatcher, "GET a", "KEYS *", "KEYS *")
+    group = dispatch(dispatcher, "GET a", "KEYS *", "KEYS *")
     assert (group.taken, group.costly) == (2, True)
     assert group.request(ConnectionOrder(), readonly=False).costly
-    assert not sort(dispatcher, "GET a", "GET b").costly
+    assert not dispatch(dispatcher, "GET a", "GET b").costly
 
 
 def test_an_exec_once_whose_watch_failed_still_asks_the_session(dispatcher):
     """An earlier attempt may have run, and then the retry must be told what that one was told."""
     watch(dispatcher, [b"7:0"], "a")
     watch(dispatcher, [b"8:0"], "a")
-    group = sort(dispatcher, "MULTI", "SET a 2", "ONCE id 7 7 EXEC")
+    group = dispatch(dispatcher, "MULTI", "SET a 2", "ONCE id 7 7 EXEC")
     assert group.writes == [[b"ONCE.EXEC", b"id", b"7", b"7", b"1", b"", b"-"], argv("SET a 2")]
 
 
@@ -400,7 +405,7 @@ def counted(*lines) -> dict[bytes, int]:
     dispatcher = Dispatcher(ClientState(1), VIEW, counts)
     left = [argv(line) for line in lines]
     while left:
-        left = left[dispatcher.sort(left).taken :]
+        left = left[dispatcher.dispatch(left).taken :]
     return {name: number for name, number in counts.received.items() if number}
 
 
@@ -439,13 +444,13 @@ def test_a_command_that_ends_a_piece_counts_once_though_its_successors_wait():
     ],
 )
 def test_every_reply_of_a_request_belongs_to_a_command(dispatcher, lines, names):
-    request = sort(dispatcher, *lines).request(ConnectionOrder(), readonly=False)
+    request = dispatch(dispatcher, *lines).request(ConnectionOrder(), readonly=False)
     assert names_of(request) == argv(names)
     assert len(names_of(request)) == request.answers
 
 
 def test_a_client_that_wants_no_replies_hears_that_it_has_subscribed(dispatcher):
-    sort(dispatcher, "CLIENT REPLY OFF")
-    assert [reply for _, reply in sort(dispatcher, "PING").literals] == []
+    dispatch(dispatcher, "CLIENT REPLY OFF")
+    assert [reply for _, reply in dispatch(dispatcher, "PING").literals] == []
     confirmation = b"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
-    assert [reply for _, reply in sort(dispatcher, "SUBSCRIBE c").literals] == [confirmation]
+    assert [reply for _, reply in dispatch(dispatcher, "SUBSCRIBE c").literals] == [confirmation]

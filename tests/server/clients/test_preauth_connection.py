@@ -193,11 +193,11 @@ def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(pl
             drained = asyncio.ensure_future(writer.drain())
             await asyncio.sleep(0.2)
             assert not drained.done(), "the node has read all of it"
-            (stranger,) = node._registry.strangers._connections
+            (stranger,) = node._registry.preauth._connections
             assert len(stranger._data) <= preauth_connection.PIECE_BYTES_MAX
             drained.cancel()
             writer.transport.abort()
-        await until(lambda: not len(node._registry.strangers))
+        await until(lambda: not len(node._registry.preauth))
         held[0][-1](None)  # a late answer finds the connection gone
 
     play(test)
@@ -215,7 +215,7 @@ def test_of_what_comes_together_with_a_password_little_is_held_while_that_is_che
         async with client(node) as (reader, writer):
             writer.write(b"AUTH secret\r\n" + b"INCR n\r\n" * 20_000)
             await until(lambda: held)
-            (stranger,) = node._registry.strangers._connections
+            (stranger,) = node._registry.preauth._connections
             assert len(stranger._data) <= preauth_connection.PIECE_BYTES_MAX
             held[0][-1](None)
             expected = b"+OK\r\n" + b"".join(b":%d\r\n" % number for number in range(1, 20_001))
@@ -308,10 +308,10 @@ def test_silent_connections_take_a_share_of_the_places_and_make_room(play, monke
     monkeypatch.setattr(preauth_connection, "LOGIN_SECONDS_MAX", 3600.0)  # not because the time is over
 
     async def test(node):
-        node._registry.strangers._max = 3
+        node._registry.preauth._max = 3
         async with contextlib.AsyncExitStack() as stack:
             silent = [await stack.enter_async_context(client(node)) for _ in range(5)]
-            await until(lambda: len(node._registry.strangers) == 3)
+            await until(lambda: len(node._registry.preauth) == 3)
             for reader, _ in silent[:2]:
                 with contextlib.suppress(ConnectionResetError):
                     assert await reader.read() == b""
@@ -334,7 +334,7 @@ def test_all_places_together_have_a_bound(play):
 
 def test_one_that_is_closed_keeps_its_place_until_it_is_gone(play):
     async def test(node):
-        strangers = node._registry.strangers
+        strangers = node._registry.preauth
         async with client(node) as (reader, writer):
             await until(lambda: len(strangers) == 1)
             [stranger] = strangers._connections
@@ -361,7 +361,7 @@ def test_one_that_leaves_while_its_password_is_checked_is_nowhere_afterwards(pla
     monkeypatch.setattr(LoginConnection, "_checked", late)
 
     async def test(node):
-        strangers = node._registry.strangers
+        strangers = node._registry.preauth
         async with client(node) as (_, writer):
             await until(lambda: len(strangers) == 1)
             writer.write(b"AUTH secret\r\n")
@@ -389,7 +389,7 @@ def test_after_a_reset_the_limits_are_those_of_a_stranger(play, monkeypatch):
             assert LONG in answer
         async with client(node) as (reader, writer):
             writer.write(begun)
-            await until(lambda: len(node._registry.strangers) == 1 and not node._registry._connections)
+            await until(lambda: len(node._registry.preauth) == 1 and not node._registry._connections)
             assert (await reader.read()).endswith(b"+RESET\r\n"), "after a while it is closed"
 
     play(test)

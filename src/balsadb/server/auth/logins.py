@@ -56,7 +56,7 @@ KNOWN_MAX: Final = 1024
 REPORT_SECONDS: Final = 60.0
 """How often wrong passwords are reported on standard error, at most."""
 ID_SECONDS: Final = 0.02
-ID_LOOKS_MAX: Final = 50
+ID_POLLS_MAX: Final = 50
 """Interval and number of polls for a new cluster's id, from which salts are derived. A cluster gets its id
 right after its first election."""
 
@@ -193,7 +193,7 @@ class Logins:
             attempt.cancel()
 
     def change_user(
-        self, argv: Sequence[bytes], done: Callable[[Loggable], None], looks: int = ID_LOOKS_MAX
+        self, argv: Sequence[bytes], done: Callable[[Loggable], None], polls: int = ID_POLLS_MAX
     ) -> None:
         """Make an ACL SETUSER or DELUSER ready for the log. `done` may be called before this returns."""
         salt, older = self.accounts.salt, self.accounts.older_member
@@ -203,8 +203,8 @@ class Logins:
                     b"TRYAGAIN node %d runs an older BalsaDB, which knows no users; nothing was done" % older
                 )
             )
-        elif not salt and looks:
-            self._loop.call_later(ID_SECONDS, self.change_user, argv, done, looks - 1)
+        elif not salt and polls:
+            self._loop.call_later(ID_SECONDS, self.change_user, argv, done, polls - 1)
         elif not salt:
             done(_NO_CLUSTER)
         elif has_secrets(argv):

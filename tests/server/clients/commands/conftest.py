@@ -41,7 +41,7 @@ class FakeRegistry:
         self.monitors = Monitors(
             lambda client, data: node.pushed.append(data),
             lambda client, argv: True,
-            self.may_give,
+            self.may_run,
             node.wall_us,
         )
         self.subscriptions = Subscriptions(lambda client, data: node.pushed.append(data))
@@ -51,7 +51,7 @@ class FakeRegistry:
             lambda client, key: True,
             lambda wanted: None,
         )
-        self.uses = KeyFrequency()
+        self.key_frequency = KeyFrequency()
         self.counts = CommandCounts()
         self.clients_max = 50
         self.sweeper = FakeSweeper()
@@ -68,7 +68,7 @@ class FakeRegistry:
     def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         return False
 
-    def may_give(self, client: ClientState, argv: list[bytes]) -> bool:
+    def may_run(self, client: ClientState, argv: list[bytes]) -> bool:
         return self.hidden.isdisjoint(argv)
 
     def has_user(self, name: bytes) -> bool:

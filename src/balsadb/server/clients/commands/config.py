@@ -148,7 +148,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
     if b"maxmemory-policy" in values:
-        view.registry.uses.choose(values[b"maxmemory-policy"])
+        view.registry.key_frequency.choose(values[b"maxmemory-policy"])
     view.settings.update(values)
     return OK
 

@@ -33,7 +33,7 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     found: list[Reply] = []
     for entry in entries if count < 0 else entries[:count]:
         words = entry.words
-        if not view.registry.may_give(client, words):
+        if not view.registry.may_run(client, words):
             words = [words[0], *[REDACTED] * len(words[1:])]
         found.append(
             [entry.number, entry.time_s, entry.took_us, [*words], entry.address.encode(), entry.name]

@@ -126,17 +126,17 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         _check_prefixes([] if former is None else list(former.prefixes), options.prefixes)
     except CommandFailed as refused:
         return refused.refusal
-    interest = client.tracking = former or TrackingState(client)
-    interest.mode, interest.redirect, interest.no_loop = mode, options.redirect, options.no_loop
-    interest.broken = interest.caching = False
-    view.registry.tracking.begin(interest, options.prefixes or ([b""] if mode is Mode.BCAST else []))
+    tracker = client.tracking = former or TrackingState(client)
+    tracker.mode, tracker.redirect, tracker.no_loop = mode, options.redirect, options.no_loop
+    tracker.broken = tracker.caching = False
+    view.registry.tracking.begin(tracker, options.prefixes or ([b""] if mode is Mode.BCAST else []))
     return OK
 
 
 def caching(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """CLIENT CACHING YES | NO, which applies to the keys of the next command."""
-    interest = client.tracking
-    if interest is None:
+    tracker = client.tracking
+    if tracker is None:
         return _NOT_CACHING
     match word(argv[2]):
         case b"YES":
@@ -145,9 +145,9 @@ def caching(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             needed, refusal = Mode.OPTOUT, _NO_WITHOUT
         case _:
             return SYNTAX_ERROR
-    if interest.mode is not needed:
+    if tracker.mode is not needed:
         return refusal
-    interest.caching = True
+    tracker.caching = True
     return OK
 
 
@@ -158,24 +158,24 @@ def get_redirection(client: ClientState, view: NodeView, argv: list[bytes]) -> R
 
 def tracking_info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """CLIENT TRACKINGINFO."""
-    interest = client.tracking
+    tracker = client.tracking
     flags: list[Reply] = [b"off"]
-    if interest is not None:
+    if tracker is not None:
         found = {
             b"on": True,
-            b"bcast": interest.mode is Mode.BCAST,
-            b"optin": interest.mode is Mode.OPTIN,
-            b"caching-yes": interest.mode is Mode.OPTIN and interest.caching,
-            b"optout": interest.mode is Mode.OPTOUT,
-            b"caching-no": interest.mode is Mode.OPTOUT and interest.caching,
-            b"noloop": interest.no_loop,
-            b"broken_redirect": interest.broken,
+            b"bcast": tracker.mode is Mode.BCAST,
+            b"optin": tracker.mode is Mode.OPTIN,
+            b"caching-yes": tracker.mode is Mode.OPTIN and tracker.caching,
+            b"optout": tracker.mode is Mode.OPTOUT,
+            b"caching-no": tracker.mode is Mode.OPTOUT and tracker.caching,
+            b"noloop": tracker.no_loop,
+            b"broken_redirect": tracker.broken,
         }
         flags = [flag for flag, holds in found.items() if holds]
     return MapReply(
         [
             (b"flags", SetReply(flags)),
             (b"redirect", get_redirection(client, view, argv)),
-            (b"prefixes", [] if interest is None else list(interest.prefixes)),
+            (b"prefixes", [] if tracker is None else list(tracker.prefixes)),
         ]
     )

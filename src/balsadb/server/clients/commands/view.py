@@ -120,7 +120,7 @@ class RegistryView(Protocol):
     slow_log: SlowLog
     subscriptions: Subscriptions
     tracking: Tracking
-    uses: KeyFrequency
+    key_frequency: KeyFrequency
 
     @property
     def sweeper(self) -> IdleLimit: ...
@@ -133,7 +133,7 @@ class RegistryView(Protocol):
 
     def resume(self) -> None: ...
 
-    def may_give(self, client: ClientState, argv: list[bytes]) -> bool: ...
+    def may_run(self, client: ClientState, argv: list[bytes]) -> bool: ...
 
     def has_user(self, name: bytes) -> bool: ...
 

@@ -24,7 +24,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
 
-GUARDED_COMMANDS_MAX: Final = 256
+CHECKED_COMMANDS_MAX: Final = 256
 """Commands that the gate checks for one group. Limited because the dispatcher may accept only the first."""
 
 NOT_LOGGED_IN: Final = ErrorReply(b"NOAUTH Authentication required.")
@@ -34,16 +34,20 @@ _HELLO_WITHOUT: Final = ErrorReply(
     b"the same time"
 )
 
-Sorter: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
+Dispatch: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
 """The signature of `Dispatcher.dispatch` and of the gates in front of it."""
 
 
-def sorter(accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts) -> Sorter:
+def dispatch_for(
+    accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts
+) -> Dispatch:
     """Return the function that dispatches a connection's commands with its current user's permissions."""
     if state.user == NO_USER:
-        return AuthGate(state, counts).sort
+        return AuthGate(state, counts).dispatch
     _, state.born = accounts.identify(state.user)
-    return dispatcher.sort if state.user == DEFAULT else AclGate(accounts.users, state, dispatcher).sort
+    return (
+        dispatcher.dispatch if state.user == DEFAULT else AclGate(accounts.users, state, dispatcher).dispatch
+    )
 
 
 class AclGate:
@@ -61,7 +65,7 @@ class AclGate:
         self._user, self._born = state.user, state.born
         self._dispatcher = dispatcher
 
-    def sort(self, commands: list[list[bytes]]) -> CommandGroup:
+    def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the commands before the first forbidden one, or reject that one if it comes first."""
         account = self._users.find(self._user, self._born)
         assert account is not None
@@ -71,14 +75,14 @@ class AclGate:
             group.closing = True
             return group
         allowed: list[list[bytes]] = []
-        for argv in islice(commands, GUARDED_COMMANDS_MAX):
+        for argv in islice(commands, CHECKED_COMMANDS_MAX):
             refusal = account.refuse(argv)
             if refusal is not None:
                 if not allowed:
                     return self._dispatcher.refuse(argv, refusal)
                 break  # it begins the next group
             allowed.append(argv)
-        return self._dispatcher.sort(allowed, self._user, self._born)
+        return self._dispatcher.dispatch(allowed, self._user, self._born)
 
 
 class AuthGate:
@@ -90,7 +94,7 @@ class AuthGate:
         self._state = state
         self._counts = counts
 
-    def sort(self, commands: list[list[bytes]]) -> CommandGroup:
+    def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the first command."""
         argv, state = commands[0], self._state
         group = CommandGroup(state)

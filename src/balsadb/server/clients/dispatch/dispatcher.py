@@ -41,7 +41,7 @@ _TRANSACTION: Final = Kind.TRANSACTION
 _ALL: Final = Replies.ALL
 _DEFAULT: Final = DEFAULT
 
-_WAITING: Final = frozenset(
+_BLOCKING: Final = frozenset(
     name for command in COMMANDS.values() if command.waits for name in (command.name, command.name.lower())
 )
 """Names of the blocking commands, for recognizing them inside a ONCE."""
@@ -62,7 +62,7 @@ _ENDING: Final = frozenset({b"QUIT", b"RESET"})
 """Commands that run immediately even inside MULTI."""
 _COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
 """Commands that block until more nodes have the connection's writes."""
-_ABOUT_KEYS: Final = frozenset({b"TRACKING", b"CACHING"})
+_TRACKING_OPTIONS: Final = frozenset({b"TRACKING", b"CACHING"})
 """Subcommands of CLIENT that decide which keys of later commands are tracked."""
 _OF_NODE: Final = memory.OF_NODE | {b"HELP"}
 """Subcommands of MEMORY that the node answers locally."""
@@ -70,7 +70,7 @@ _ABOUT_DEFAULT: Final = ([b"ACL.LIST"], [b"ACL.GETUSER", b"default"])
 _RESET: Final = Status(b"RESET")
 
 
-def _as_it_is(reply: Reply) -> Reply:
+def _unchanged(reply: Reply) -> Reply:
     """Return the reply unchanged. As a group's `then`, this only makes later commands wait."""
     return reply
 
@@ -99,16 +99,16 @@ class Dispatcher:
         self._counts = counts
         self.transactions = Transactions(state, view, counts)
 
-    def sort(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
+    def dispatch(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
         """Make a group from the start of a non-empty command list; its `taken` says how many it consumed.
 
         `user` and `born` are the caller's name and the log index at which that user was created.
         """
         if self._state.subscribed and not self._state.resp3 and any(self._state.subscribed.values()):
-            return self._sort_subscribed(commands[0])
+            return self._dispatch_subscribed(commands[0])
         group = CommandGroup(self._state)
         if self._state.replies is not _ALL:
-            commands = self._hush(group, commands)
+            commands = self._suppress_replies(group, commands)
         if self._state.tracking is not None:
             commands = self._track(group, self._state.tracking, commands)
         transactions = self.transactions
@@ -133,7 +133,7 @@ class Dispatcher:
                 transactions.take(group, command, argv)
             elif command is _ONCE and argv[4] not in INSIDE and (refusal := _refuse_once(argv)) is not None:
                 transactions.refuse(group, refusal, argv)
-            elif command.waits or (command is _ONCE and argv[4] in _WAITING):
+            elif command.waits or (command is _ONCE and argv[4] in _BLOCKING):
                 self._wait(group, command, argv)
             elif command.subcommands and self._needs_node(command, argv):
                 self._local(group, command, argv)
@@ -160,10 +160,10 @@ class Dispatcher:
     def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
         """Return whether this subcommand of a state machine command needs data that only the node has."""
         if command is _OBJECT:
-            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.uses.counting
+            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.key_frequency.counting
         return command is _MEMORY and word(argv[1]) in _OF_NODE
 
-    def _sort_subscribed(self, argv: list[bytes]) -> CommandGroup:
+    def _dispatch_subscribed(self, argv: list[bytes]) -> CommandGroup:
         """Dispatch a command of a RESP2 subscriber. Few are allowed, since replies look like messages."""
         group = CommandGroup(self._state)
         group.taken, group.ended = 1, True
@@ -187,13 +187,13 @@ class Dispatcher:
         if not group.stands_alone():
             return
         group.take(command, argv)
-        group.waits, group.then = True, _as_it_is
+        group.waits, group.then = True, _unchanged
 
     def refuse(self, argv: list[bytes], refusal: ErrorReply) -> CommandGroup:
         """Return the group of one command that its user may not run."""
         group = CommandGroup(self._state)
         if self._state.replies is not _ALL:
-            self._hush(group, [argv])
+            self._suppress_replies(group, [argv])
         group.taken, group.ended = 1, True
         self._state.last_command = argv[0]
         self._counts.add(lookup(argv[0]), 1)
@@ -203,7 +203,7 @@ class Dispatcher:
     def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
         """Add a command that waits for the whole cluster. With `waits` it is a blocking command."""
         if group.stands_alone():
-            group.waits, group.then = waits, _as_it_is if waits else None
+            group.waits, group.then = waits, _unchanged if waits else None
             group.change = argv
             group.answers = 1
             group.size = sum(map(len, argv))
@@ -229,7 +229,7 @@ class Dispatcher:
             group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
         elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
             group.ended = True  # commands before READONLY, HELLO, SELECT or RESET keep the old settings
-        about_keys = command.name == b"CLIENT" and word(argv[1]) in _ABOUT_KEYS
+        about_keys = command.name == b"CLIENT" and word(argv[1]) in _TRACKING_OPTIONS
         if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
             group.ended = True
         group.count_time()
@@ -256,10 +256,10 @@ class Dispatcher:
             kept = b"d" if self._view.events & FOLLOWED else b""  # for clients that follow changes
             group.writes.append([b"CONFIG.EVENTS", events + kept])
             group.answers += 1
-            group.then, group.ended = _as_it_is, True  # a following CONFIG GET must see the change
+            group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
             group.take(command, argv)  # only the state machine knows whether the key exists
-            group.then = partial(self._view.registry.uses.answer, self._state.database, argv[2])
+            group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
             # The random seed comes from here because the state machine must be deterministic (rule S4).
@@ -269,7 +269,7 @@ class Dispatcher:
             # A leader that has just died must not be reported: this read waits until a quorum confirms it.
             group.reads.append((len(group.writes), [b"DBSIZE"]))
             group.answers += 1
-            group.then, group.ended = partial(self._see, argv), True
+            group.then, group.ended = partial(self._run_after_read, argv), True
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)
             group.closing = group.ended = True
@@ -297,28 +297,28 @@ class Dispatcher:
             if self._state.database != database:
                 self.transactions.change_database()
 
-    def _see(self, argv: list[bytes], reply: Reply) -> Reply:
+    def _run_after_read(self, argv: list[bytes], reply: Reply) -> Reply:
         """Run a local command once the read before it has completed; that read's reply is dropped."""
         return run(self._state, self._view, argv)
 
     def _track(
-        self, group: CommandGroup, interest: TrackingState, commands: list[list[bytes]]
+        self, group: CommandGroup, tracker: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
         """Decide whether the keys that a group reads are tracked; return the commands that this covers.
 
         CLIENT CACHING applies to the next command, or to the whole of the next transaction.
         """
-        group.tracker = interest if interest.remembers else None
-        if not interest.caching:
+        group.tracker = tracker if tracker.remembers else None
+        if not tracker.caching:
             return commands
         name = word(commands[0][0])
         queued = self.transactions.current is not None and name not in (EXEC, b"DISCARD")
-        interest.caching = queued or name in (b"MULTI", b"CLIENT")
+        tracker.caching = queued or name in (b"MULTI", b"CLIENT")
         return commands[:1]
 
     # ------------------------------------------------------------ CLIENT REPLY
 
-    def _hush(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
+    def _suppress_replies(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
         """Suppress a group's replies; return the commands that this covers."""
         group.silent = True
         if self._state.replies is Replies.NONE:

@@ -32,7 +32,7 @@ QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Bytes of all commands in one MULTI; more make it fail."""
 QUEUED_COMMAND_BYTES: Final = 100
 """Minimum memory overhead of a queued command, on top of its arguments."""
-_HARMLESS: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
+_LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
 """Local commands that are allowed inside MULTI: the node answers them after the rest has run."""
 _NO_VERSION: Final = b"-"
 """A key version that never matches."""
@@ -145,7 +145,7 @@ class Transactions:
         if command.name == b"SELECT" and not self._watched:
             transaction.writes = True  # a SELECT changes the database of later commands, which needs the log
             transaction.select = argv
-        elif command.name in _HARMLESS or (command.name == b"CONFIG" and events_of(argv) is None):
+        elif command.name in _LOCAL_IN_MULTI or (command.name == b"CONFIG" and events_of(argv) is None):
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # EXEC forgets the keys anyway

@@ -51,7 +51,7 @@ def _checked(
     if refusal is WRONG_PASSWORD:
         state.failed_logins += 1
         if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:
-            connection.take_no_more()
+            connection.discard_and_close()
     connection.answered()
 
 

@@ -16,7 +16,7 @@ class Client:
 
     __slots__ = (
         "buffered_bytes",
-        "marked",
+        "flush_pending",
         "noticed_ms",
         "quiet_since_ms",
         "state",
@@ -27,7 +27,7 @@ class Client:
     def __init__(self) -> None:
         self.buffered_bytes = 0
         """Memory of an unfinished command, an open MULTI and unread replies, as last reported."""
-        self.marked = False
+        self.flush_pending = False
         """True while the registry will flush this connection at the end of the turn."""
         self.stuck_since_ms = 0
         """Since when a command has been incomplete or the client has read no reply; otherwise 0."""
@@ -52,11 +52,11 @@ class Client:
         """Send the replies that are ready, in order and in one write. Called at the end of a turn."""
         raise NotImplementedError
 
-    def go_on(self) -> None:
+    def run_slice(self) -> None:
         """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
         raise NotImplementedError
 
-    def pass_on_gathered(self) -> None:
+    def dispatch_gathered(self) -> None:
         """Dispatch the commands that were parsed from deferred input."""
         raise NotImplementedError
 
@@ -76,7 +76,7 @@ class Client:
         """Unblock the command in flight if it is a blocking command; return whether it was blocked."""
         raise NotImplementedError
 
-    def weigh(self) -> None:
+    def update_memory(self) -> None:
         """Report this client's memory use to the registry if it has changed."""
         raise NotImplementedError
 
@@ -92,7 +92,7 @@ class Client:
         """Accept no more commands, and close once the earlier ones are answered."""
         raise NotImplementedError
 
-    def take_no_more(self) -> None:
+    def discard_and_close(self) -> None:
         """Discard the commands that were parsed but not dispatched, and close after the pending replies."""
         raise NotImplementedError
 

@@ -18,7 +18,7 @@ from balsadb.server.auth.logins import Attempt
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.context.client_state import Replies
 from balsadb.server.clients.context.login import Login
-from balsadb.server.clients.dispatch.acl_gate import Sorter, sorter
+from balsadb.server.clients.dispatch.acl_gate import Dispatch, dispatch_for
 from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.authentication import change_users, log_in
@@ -50,7 +50,7 @@ REPLIES_AHEAD_BYTES: Final = 8 * 1024 * 1024
 INPUT_SLICE_BYTES: Final = 16 * 1024
 """Input is parsed in slices of this size. One read can return 256 KiB, and that much of the shortest commands
 would delay all other clients by 50 ms."""
-LATE_SLICE_BYTES: Final = 2 * 1024
+DEFERRED_SLICE_BYTES: Final = 2 * 1024
 """Slice size for deferred input. After one slice that yields commands, the next client is served."""
 FULL_MS_MAX: Final = 5_000
 """A client that holds `PIPELINE_BYTES_MAX` and reads nothing is closed after this time."""
@@ -73,23 +73,23 @@ class ClientConnection(Client):
     """
 
     __slots__ = (
+        "_accepted_bytes",
         "_attempt",
-        "_behind",
+        "_backlog",
         "_closing",
+        "_deferred_input",
         "_dispatcher",
         "_eof",
+        "_gate",
         "_gathered",
-        "_given",
-        "_guard",
-        "_late",
         "_order",
         "_parser",
         "_reading_paused",
         "_registry",
         "_replies",
-        "_taken",
-        "_todo",
-        "_unread",
+        "_unread_bytes",
+        "_write_blocked",
+        "_written_bytes",
     )
 
     def __init__(self, registry: ClientRegistry) -> None:
@@ -100,9 +100,9 @@ class ClientConnection(Client):
         self._replies = ReplyQueue(registry.counts)
         self._attempt: Attempt | None = None
         """The latest password check, which is cancelled when the connection closes."""
-        self._todo: list[list[bytes]] = []
+        self._backlog: list[list[bytes]] = []
         """Commands that were parsed but belong to a later group."""
-        self._late = InputBuffer()
+        self._deferred_input = InputBuffer()
         """Input not parsed yet. While it or the backlog has anything, only a write-blocked client is read."""
         self._gathered = 0
         """Bytes of deferred input that were parsed into the backlog but not dispatched yet."""
@@ -111,14 +111,14 @@ class ClientConnection(Client):
         self._closing = False
         """True when the connection closes as soon as all queued replies are written."""
         self._reading_paused = False
-        self._behind = False
+        self._write_blocked = False
         """True while the client does not read its replies."""
-        self._given = self._taken = 0
+        self._written_bytes = self._accepted_bytes = 0
         """Bytes written to the transport, and how many of them the kernel had accepted at the last sweep."""
-        self._unread = 0
+        self._unread_bytes = 0
         """Bytes of the replies that are queued because the client does not read."""
         self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
-        self._guard: Sorter | None = None
+        self._gate: Dispatch | None = None
         """The permission check in front of the dispatcher; None for `default`, who may do everything."""
 
     # ------------------------------------------------------- asyncio callbacks
@@ -140,14 +140,14 @@ class ClientConnection(Client):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Forget the client. Writes in flight may still commit; their replies are discarded."""
-        self._let_go()
+        self._release()
         self._registry.closed(self)
 
     def drop(self) -> None:
         """Close immediately and free the client's buffers."""
         if self.transport is not None:
             self.transport.abort()
-        self._let_go()
+        self._release()
 
     def fail(self, error: Exception) -> None:
         """Log an unexpected exception and close this connection only."""
@@ -176,22 +176,22 @@ class ClientConnection(Client):
             self._replies.awaited[0].leaving = True
             self.unblock()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         self._end_wait()
         self._registry.forget(self.state)
         self.transport = None
         self._closing = True
         self._replies = ReplyQueue(self._registry.counts)
-        self._todo.clear()
-        self._late.clear()
-        self._unread = 0
+        self._backlog.clear()
+        self._deferred_input.clear()
+        self._unread_bytes = 0
         # Break the reference cycle between the connection and its order, so that the connection is freed
         # without the garbage collector. Requests in flight keep the old order and reach the connection
         # through it.
         self._order = ConnectionOrder()
         self._parser = CommandParser()  # frees the old parser's buffer
         self._dispatcher = Dispatcher(self.state, self._registry.view, self._registry.counts)
-        self._guard = None
+        self._gate = None
         if self._attempt is not None:
             self._attempt.cancel()
 
@@ -199,7 +199,7 @@ class ClientConnection(Client):
         """Finish the replies of a client that closed its sending side, then close."""
         self._eof = True
         self._end_wait()
-        if not (self._todo or self._late.length):
+        if not (self._backlog or self._deferred_input.length):
             self.close_after_replies()
         # A TLS connection can't be half-closed: it closes whatever this returns.
         return self.transport is not None and self.transport.get_extra_info("ssl_object") is None
@@ -207,23 +207,23 @@ class ClientConnection(Client):
     def pause_writing(self) -> None:
         """Mark the client as write-blocked. It may need to finish writing its pipeline before it reads."""
         assert self.transport is not None
-        self._behind = True
-        self._taken = self._given - self.transport.get_write_buffer_size()
+        self._write_blocked = True
+        self._accepted_bytes = self._written_bytes - self.transport.get_write_buffer_size()
         self._begin_stuck()
-        self._registry.buffers.fell_behind(self)
+        self._registry.buffers.add_write_blocked(self)
 
     def resume_writing(self) -> None:
         """Resume sending because the client has read its replies."""
-        self._behind = False
-        self._unread = 0
+        self._write_blocked = False
+        self._unread_bytes = 0
         self.stuck_since_ms = 0
-        self._registry.buffers.caught_up(self)
-        if self._todo or self._late.length:
+        self._registry.buffers.remove_write_blocked(self)
+        if self._backlog or self._deferred_input.length:
             self._throttle()
         elif self._parser.buffered_bytes:
             self._begin_stuck()
-        self.weigh()
-        self._mark()
+        self.update_memory()
+        self._flush_later()
 
     def data_received(self, data: bytes) -> None:
         """Parse and dispatch a chunk of input, or defer it to the client's next time slice."""
@@ -233,25 +233,25 @@ class ClientConnection(Client):
         if (
             # The rest of a large argument is only buffered, which is cheap at any size.
             (len(data) > INPUT_SLICE_BYTES and len(data) > self._parser.bulk_left)
-            or self._late.length
-            or self._behind
+            or self._deferred_input.length
+            or self._write_blocked
             or (self._replies.awaited is not None and self._waits)
             or (
                 registry.scheduler.commands_processed >= registry.scheduler.commands_processed_max
                 and (len(data) > SMALL_INPUT_BYTES or not registry.scheduler.has_room_for_small)
             )
         ):
-            self._late.add(data)
+            self._deferred_input.add(data)
             if not self._reading_paused:
-                self._take_late(all_of_it=True)
-                if self._late.length:
-                    self._mark()  # makes sure that another turn follows
+                self._take_deferred(all_of_it=True)
+                if self._deferred_input.length:
+                    self._flush_later()  # makes sure that another turn follows
             else:
-                self.weigh()
+                self.update_memory()
         else:
             self._take(data)
 
-    def _take_late(self, *, all_of_it: bool) -> None:
+    def _take_deferred(self, *, all_of_it: bool) -> None:
         """Parse deferred input in slices, within this turn's budget and the client's in-flight limits.
 
         Otherwise one client with a full pipeline, or a thousand with half of one, would delay the other
@@ -261,37 +261,37 @@ class ClientConnection(Client):
         The commands are collected and dispatched together at the end of the turn. In separate requests, reads
         would have to wait for the writes before them, and later writes for those reads (rule P6).
         """
-        registry, late = self._registry, self._late
+        registry, deferred = self._registry, self._deferred_input
         if not all_of_it:
             before = registry.scheduler.commands_processed
-            while late.length and not self._occupied and registry.scheduler.commands_processed == before:
-                self._gather(LATE_SLICE_BYTES)
+            while deferred.length and not self._busy and registry.scheduler.commands_processed == before:
+                self._gather(DEFERRED_SLICE_BYTES)
             registry.scheduler.gathers(self)
-            if late.length and not self._occupied:
-                registry.scheduler.go_on_later(self)
+            if deferred.length and not self._busy:
+                registry.scheduler.schedule(self)
             return
         more = True
         while more:
-            while late.length and not self._occupied and registry.scheduler.has_time():
+            while deferred.length and not self._busy and registry.scheduler.has_time():
                 self._gather(INPUT_SLICE_BYTES)
             more = self._gathered > 0
-            self.pass_on_gathered()
+            self.dispatch_gathered()
 
     def _gather(self, size: int) -> None:
         """Parse one slice of deferred input into the backlog."""
-        data = self._late.cut(max(size, self._parser.bulk_left))
+        data = self._deferred_input.cut(max(size, self._parser.bulk_left))
         commands = self._parser.feed(data)
         self._registry.scheduler.commands_processed += len(commands)
-        self._todo += commands
+        self._backlog += commands
         self._gathered += len(data)
 
-    def pass_on_gathered(self) -> None:
+    def dispatch_gathered(self) -> None:
         """Dispatch the commands that were parsed from deferred input."""
         gathered, self._gathered = self._gathered, 0
         if not gathered:
             pass  # the backlog is dispatched once the commands before it are answered
-        elif self._todo:
-            if not self._behind:
+        elif self._backlog:
+            if not self._write_blocked:
                 self.stuck_since_ms = 0
             self._advance()
         elif self._parser.error is not None:
@@ -299,26 +299,26 @@ class ClientConnection(Client):
         elif not self.stuck_since_ms and self._parser.buffered_bytes:
             self._begin_stuck()
         if self._closing:
-            self._late.clear()
-        if self._late.length:
+            self._deferred_input.clear()
+        if self._deferred_input.length:
             self._throttle()
-            if not self._occupied:  # otherwise the event that it waits for schedules it
-                self._registry.scheduler.go_on_later(self)
-        elif self._eof and not self._todo:
+            if not self._busy:  # otherwise the event that it waits for schedules it
+                self._registry.scheduler.schedule(self)
+        elif self._eof and not self._backlog:
             self._end_of_input()
-        self.weigh()
+        self.update_memory()
 
     @property
-    def _occupied(self) -> bool:
+    def _busy(self) -> bool:
         """Whether earlier commands must finish before more input is parsed."""
-        pending = self._replies.unanswered + len(self._todo)
+        pending = self._replies.unanswered + len(self._backlog)
         return (
             self._closing
             or self._logged_out
-            or (self._behind and self._full)
-            or (bool(self._todo) and not self._gathered)
+            or (self._write_blocked and self._full)
+            or (bool(self._backlog) and not self._gathered)
             or self._replies.awaited is not None
-            or pending > (COMMANDS_AHEAD_MAX if self._behind else UNANSWERED_COMMANDS_MAX)
+            or pending > (COMMANDS_AHEAD_MAX if self._write_blocked else UNANSWERED_COMMANDS_MAX)
             or self._order.held_bytes + self._gathered > UNANSWERED_BYTES_MAX
         )
 
@@ -327,7 +327,7 @@ class ClientConnection(Client):
         """Whether a write-blocked client has so many unsent replies that no more are encoded."""
         if self.transport is None:
             return False
-        ahead = self._late.length > INPUT_AHEAD_BYTES
+        ahead = self._deferred_input.length > INPUT_AHEAD_BYTES
         limit = REPLIES_AHEAD_BYTES if ahead else UNSENT_BYTES_HIGH
         return self.transport.get_write_buffer_size() > limit
 
@@ -335,13 +335,13 @@ class ClientConnection(Client):
         parser = self._parser
         commands = parser.feed(data)
         if commands:
-            if not self._behind:
+            if not self._write_blocked:
                 self.stuck_since_ms = 0
             self._registry.scheduler.commands_processed += len(commands)
-            if self._todo:
-                self._todo += commands
+            if self._backlog:
+                self._backlog += commands
             else:
-                self._todo = commands
+                self._backlog = commands
             self._advance()
         elif parser.error is not None:
             self._end_of_input()
@@ -351,10 +351,10 @@ class ClientConnection(Client):
         if (
             not parser.at_boundary
             or self.buffered_bytes
-            or self._behind
+            or self._write_blocked
             or self._dispatcher.transactions.current is not None
         ):
-            self.weigh()
+            self.update_memory()
 
     @property
     def awaits_answers(self) -> bool:
@@ -363,12 +363,12 @@ class ClientConnection(Client):
 
     def why_stuck(self, now_ms: int) -> str | None:
         """Return why a stuck client must be closed, or None."""
-        if self._behind and self.transport is not None:
-            taken = self._given - self.transport.get_write_buffer_size()
-            if taken != self._taken:  # the client is reading, however slowly
-                self._taken, self.stuck_since_ms = taken, now_ms
+        if self._write_blocked and self.transport is not None:
+            taken = self._written_bytes - self.transport.get_write_buffer_size()
+            if taken != self._accepted_bytes:  # the client is reading, however slowly
+                self._accepted_bytes, self.stuck_since_ms = taken, now_ms
         halted_ms = now_ms - self.stuck_since_ms if self.stuck_since_ms else 0
-        writes_on = self._behind and self._late.length > INPUT_AHEAD_BYTES
+        writes_on = self._write_blocked and self._deferred_input.length > INPUT_AHEAD_BYTES
         if writes_on and self.buffered_bytes > PIPELINE_BYTES_MAX and halted_ms > FULL_MS_MAX:
             # Deadlock: the client waits for the node to read, and the node for the client to read.
             return f"it wrote commands and read no replies until both took {self.buffered_bytes} bytes"
@@ -376,44 +376,50 @@ class ClientConnection(Client):
             return None
         if self._closing:
             return "it did not take the end of its connection"
-        return "it did not read its replies" if self._behind else "it did not finish a command"
+        return "it did not read its replies" if self._write_blocked else "it did not finish a command"
 
     def _begin_stuck(self) -> None:
         self.stuck_since_ms = self._registry.now_ms
-        self._registry.sweeper.lively.add(self)
+        self._registry.sweeper.active.add(self)
 
-    def weigh(self) -> None:
+    def update_memory(self) -> None:
         """Report this client's memory use to the registry if it has changed."""
-        size = self._parser.arrived_bytes + self._dispatcher.transactions.queued_bytes + self._late.length
+        size = (
+            self._parser.arrived_bytes
+            + self._dispatcher.transactions.queued_bytes
+            + self._deferred_input.length
+        )
         if self.transport is not None:
             size += self.transport.get_write_buffer_size()
-        size += self._unread
+        size += self._unread_bytes
         if size != self.buffered_bytes:
-            self._registry.buffers.weigh(self, size)
+            self._registry.buffers.update(self, size)
 
     def _advance(self) -> None:
         """Dispatch the next group of commands from the backlog."""
         if self._replies.awaited is not None:
             self._throttle()
             return
-        group = self._dispatcher.sort(self._todo) if self._guard is None else self._guard(self._todo)
+        group = self._dispatcher.dispatch(self._backlog) if self._gate is None else self._gate(self._backlog)
         if self._registry.monitors.clients:
-            commands = self._todo[: group.taken]
+            commands = self._backlog[: group.taken]
             # A lone command that got an error is not shown: its user may lack the permission for it.
             if group.refusal is None or group.answers or len(commands) != 1:
                 self._registry.monitors.tell(self.state, group.database, commands)
-        if self._registry.uses.counting and (group.answers or group.refusal is None):
-            self._registry.uses.count(group.database, self._todo[: group.taken])
-        if group.taken == len(self._todo) or group.closing:
-            self._todo = []
+        if self._registry.key_frequency.counting and (group.answers or group.refusal is None):
+            self._registry.key_frequency.count(group.database, self._backlog[: group.taken])
+        if group.taken == len(self._backlog) or group.closing:
+            self._backlog = []
         else:
-            del self._todo[: group.taken]
-        self._pass_on(group)
-        if self._todo:
+            del self._backlog[: group.taken]
+        self._submit(group)
+        if self._backlog:
             self._throttle()  # the rest is dispatched when this group is answered
         if group.closing:
             self.close_after_replies()
-        elif not self._todo and ((self._eof and not self._late.length) or not self._parser.at_boundary):
+        elif not self._backlog and (
+            (self._eof and not self._deferred_input.length) or not self._parser.at_boundary
+        ):
             self._end_of_input()
             if self._parser.error is None and self._parser.buffered_bytes:
                 self._begin_stuck()
@@ -425,12 +431,12 @@ class ClientConnection(Client):
             return
         if parser.error is not None:
             # No error reply for a client that speaks HTTP or has turned replies off.
-            hushed = parser.hostile or self.state.replies is not Replies.ALL
-            self._replies.items.append(b"" if hushed else b"-ERR %b\r\n" % parser.error)
-        if parser.error is not None or (self._eof and not self._late.length):
+            silent = parser.hostile or self.state.replies is not Replies.ALL
+            self._replies.items.append(b"" if silent else b"-ERR %b\r\n" % parser.error)
+        if parser.error is not None or (self._eof and not self._deferred_input.length):
             self.close_after_replies()
 
-    def _pass_on(self, group: CommandGroup) -> None:
+    def _submit(self, group: CommandGroup) -> None:
         registry, replies = self._registry, self._replies
         self.state.last_command_ms = registry.wall_ms
         literals = group.literals
@@ -453,13 +459,13 @@ class ClientConnection(Client):
             registry.submit(request)
         elif literals:
             replies.items.extend([literal for _, literal in literals])
-            self._mark()
+            self._flush_later()
         elif group.login is not None:
             self._log_in(group.login, group.silent)
         elif group.users is not None:
             self._change_users(group, group.users)
         else:
-            self._mark()  # there is no reply, but more input may be waiting
+            self._flush_later()  # there is no reply, but more input may be waiting
 
     # ------------------------------------------------------------------- users
 
@@ -468,8 +474,8 @@ class ClientConnection(Client):
         registry = self._registry
         if registry.logins is not None:
             registry.user_changed(self)
-            guard = sorter(registry.logins.accounts, self.state, self._dispatcher, registry.counts)
-            self._guard = None if self.state.user == DEFAULT else guard
+            gate = dispatch_for(registry.logins.accounts, self.state, self._dispatcher, registry.counts)
+            self._gate = None if self.state.user == DEFAULT else gate
 
     def _log_in(self, login: Login, silent: bool) -> None:
         """Start a password check. Later commands wait, and unread input stays in the kernel."""
@@ -513,11 +519,15 @@ class ClientConnection(Client):
         """Whether RESET has logged the client out, so that the pre-authentication limits apply again."""
         return self.state.user == NO_USER and self._parser.error is None
 
-    def _become_stranger(self) -> None:
+    def _return_to_preauth(self) -> None:
         """Hand the transport and the remaining input to a new, unauthenticated protocol object."""
         transport, eof = self.transport, self._eof
         assert transport is not None
-        data = b"".join(map(encode_command, self._todo)) + self._parser.unfinished() + self._late.joined()
+        data = (
+            b"".join(map(encode_command, self._backlog))
+            + self._parser.unfinished()
+            + self._deferred_input.joined()
+        )
         self.connection_lost(None)
         self._registry.begin_again(transport, data, eof)
 
@@ -526,68 +536,68 @@ class ClientConnection(Client):
     def push(self, data: bytes) -> None:
         """Queue a push message after the client's earlier replies."""
         self._replies.push(data)
-        if self._behind:
-            self._unread += len(data)
-            if self._unread > PUSHED_BYTES_MAX:
+        if self._write_blocked:
+            self._unread_bytes += len(data)
+            if self._unread_bytes > PUSHED_BYTES_MAX:
                 self.drop()  # it reads more slowly than others publish
             else:
-                self.weigh()
+                self.update_memory()
         else:  # not for a write-blocked client: each flush would scan its whole queue
-            self._mark()
+            self._flush_later()
 
     def answered(self) -> None:
         """Schedule a flush because a request of this connection has its replies."""
-        self._mark()
+        self._flush_later()
 
     def flush(self) -> None:
         """Send the replies that are ready, in order and in one write. Called at the end of a turn."""
-        self.marked = False
+        self.flush_pending = False
         transport = self.transport
         if transport is None:
             return
         out = self._replies.items
         parts: list[bytes] = []
         size = 0
-        if out and not (self._behind and self._full):
+        if out and not (self._write_blocked and self._full):
             size = self._replies.take(parts)
             if size > OUTPUT_BYTES_HIGH:
                 self._registry.scheduler.write_later(self)  # lets other clients write first
-        self._given += size
+        self._written_bytes += size
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
-        if self._behind:
+        if self._write_blocked:
             # Recount only here: thousands of replies may be queued, and only an answer changes their size.
-            self._unread = unread_bytes(out)
-            self.weigh()
+            self._unread_bytes = unread_bytes(out)
+            self.update_memory()
         if self._closing:
-            if not (out or self._behind):
+            if not (out or self._write_blocked):
                 transport.close()
                 # With TLS, asyncio's `close` never completes if the peer left while reading was paused, so
                 # let the sweeper time it out.
                 self._begin_stuck()
-        elif self._todo or self._late.length or self._reading_paused:
-            self._registry.scheduler.go_on_later(self)
+        elif self._backlog or self._deferred_input.length or self._reading_paused:
+            self._registry.scheduler.schedule(self)
 
-    def go_on(self) -> None:
+    def run_slice(self) -> None:
         """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
         if self.transport is None or self._closing:
             return
         if self._logged_out:
-            if not (self._replies.items or self._behind):
-                self._become_stranger()
+            if not (self._replies.items or self._write_blocked):
+                self._return_to_preauth()
                 return
-        elif self._todo and not self._gathered:
-            if not (self._replies.items or (self._behind and self._full)):
+        elif self._backlog and not self._gathered:
+            if not (self._replies.items or (self._write_blocked and self._full)):
                 self._advance()
-        elif self._late.length:
-            self._take_late(all_of_it=False)
+        elif self._deferred_input.length:
+            self._take_deferred(all_of_it=False)
         if self._reading_paused:
             self._maybe_resume_reading()
 
-    def _mark(self) -> None:
-        if not self.marked:
-            self.marked = True
-            self._registry.mark(self)
+    def _flush_later(self) -> None:
+        if not self.flush_pending:
+            self.flush_pending = True
+            self._registry.flush_later(self)
 
     # ----------------------------------------------------------- back-pressure
 
@@ -595,9 +605,9 @@ class ClientConnection(Client):
         """Pause reading, unless the client is write-blocked and must be allowed to finish its pipeline."""
         if self._reading_paused or self.transport is None:
             return
-        if self._waits and self._late.length <= WAITING_INPUT_BYTES and not self._closing:
+        if self._waits and self._deferred_input.length <= WAITING_INPUT_BYTES and not self._closing:
             return
-        if not self._behind or self._closing or not self._registry.buffers.may_hold(self):
+        if not self._write_blocked or self._closing or not self._registry.buffers.may_hold(self):
             self._reading_paused = True
             self.transport.pause_reading()
 
@@ -606,11 +616,11 @@ class ClientConnection(Client):
         transport, registry = self.transport, self._registry
         if transport is None or self._closing:
             return
-        if self._behind:
+        if self._write_blocked:
             ready = not self._eof and registry.buffers.may_hold(self)
         else:
             ready = (
-                not (self._todo or self._late.length or self._logged_out)
+                not (self._backlog or self._deferred_input.length or self._logged_out)
                 and self._replies.unanswered <= UNANSWERED_COMMANDS_MAX // 2
                 and self._order.held_bytes <= UNANSWERED_BYTES_MAX // 2
             )
@@ -618,7 +628,7 @@ class ClientConnection(Client):
             return
         if registry.scheduler.overloaded or not registry.scheduler.may_resume():
             # Reschedule, since the client may have no request in flight whose reply would wake it.
-            registry.scheduler.go_on_later(self)
+            registry.scheduler.schedule(self)
         else:
             self._reading_paused = False
             transport.resume_reading()
@@ -626,15 +636,15 @@ class ClientConnection(Client):
     def throttle(self) -> None:
         """Stop reading from this client because the node is overloaded."""
         self._throttle()
-        self._mark()
+        self._flush_later()
 
     def close_after_replies(self) -> None:
         """Accept no more commands, and close once the earlier ones are answered."""
         self._closing = True
         self._throttle()
-        self._mark()
+        self._flush_later()
 
-    def take_no_more(self) -> None:
+    def discard_and_close(self) -> None:
         """Discard the commands that were parsed but not dispatched, and close after the pending replies."""
-        self._todo.clear()
+        self._backlog.clear()
         self.close_after_replies()

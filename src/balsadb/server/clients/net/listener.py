@@ -50,7 +50,7 @@ class Listener:
                 # Connections in a handshake use file descriptors, so they count against `maxclients`. Their
                 # number is small because all of them may need the node's CPU at the same moment.
                 lambda: min(HANDSHAKES_MAX, self._registry.room),
-                self._kept_out,
+                self._handshake_failed,
             )
             await self._server.start(host, port, BACKLOG)
         for listening in self._server.sockets:
@@ -60,7 +60,7 @@ class Listener:
                 self._held.append(held)
         self._registry.sweeper.start()
 
-    def _kept_out(self, why: str) -> None:
+    def _handshake_failed(self, why: str) -> None:
         self.tls_failures += 1
         event_log.say("tls-refused", "warning", port="client", message=why)
 
@@ -86,11 +86,11 @@ class Listener:
 
     def _begin_again(self, transport: asyncio.Transport, data: bytes, eof: bool) -> None:
         """Treat a client that has logged out as a new one that has sent `data`."""
-        stranger = self.protocol()
-        transport.set_protocol(cast(asyncio.BaseProtocol, stranger))
-        stranger.connection_made(transport)
+        protocol = self.protocol()
+        transport.set_protocol(cast(asyncio.BaseProtocol, protocol))
+        protocol.connection_made(transport)
         if eof:
-            stranger.eof_received()
+            protocol.eof_received()
         else:
             transport.resume_reading()
-        stranger.data_received(data)
+        protocol.data_received(data)

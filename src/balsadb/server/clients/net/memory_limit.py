@@ -20,9 +20,9 @@ one that reads only after writing its whole pipeline is deadlocked."""
 PIPELINES_BYTES_HIGH: Final = 32 * 1024 * 1024
 """When all clients hold more than this, only the one that has been write-blocked longest is still read. It
 finishes its pipeline within its own limit, and then the next one does."""
-HANDED_ON_MAX: Final = 16
+RESCHEDULED_MAX: Final = 16
 """Write-blocked clients that are rescheduled when one of them catches up; the sweeper reschedules all."""
-GREAT_BYTES: Final = 64 * 1024
+LARGE_CLIENT_BYTES: Final = 64 * 1024
 """The largest client is searched among those that hold at least this much, so that the search stays fast with
 thousands of small ones."""
 
@@ -35,52 +35,52 @@ class ClientMemoryLimit:
         self._scheduler = scheduler
         self.total_bytes = 0
         """Memory of all clients, limited by `BUFFERED_BYTES_MAX`."""
-        self._great: dict[Client, None] = {}
+        self._large: dict[Client, None] = {}
         """Clients that hold at least `LARGE_CLIENT_BYTES`."""
-        self.behind: dict[Client, None] = {}
+        self.write_blocked: dict[Client, None] = {}
         """Clients that do not read their replies, in the order in which they stopped."""
 
-    def weigh(self, connection: Client, size: int) -> None:
+    def update(self, connection: Client, size: int) -> None:
         """Record a client's memory use, and close the largest clients while the total is over the limit."""
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size
-        if size >= GREAT_BYTES:
-            self._great[connection] = None
+        if size >= LARGE_CLIENT_BYTES:
+            self._large[connection] = None
         else:
-            self._great.pop(connection, None)
+            self._large.pop(connection, None)
         while self.total_bytes > BUFFERED_BYTES_MAX:
-            choice = self._great or self._connections.values()
-            greatest = max(choice, key=lambda client: client.buffered_bytes, default=None)
-            if greatest is None or not greatest.buffered_bytes:
+            choice = self._large or self._connections.values()
+            largest = max(choice, key=lambda client: client.buffered_bytes, default=None)
+            if largest is None or not largest.buffered_bytes:
                 return
-            self.total_bytes -= greatest.buffered_bytes
-            greatest.buffered_bytes = 0
-            self._great.pop(greatest, None)
+            self.total_bytes -= largest.buffered_bytes
+            largest.buffered_bytes = 0
+            self._large.pop(largest, None)
             why = f"all clients together held more than {BUFFERED_BYTES_MAX} bytes, and this one the most"
-            event_log.say("client-closed", "warning", remote=greatest.state.address, message=why)
-            greatest.drop()
+            event_log.say("client-closed", "warning", remote=largest.state.address, message=why)
+            largest.drop()
 
-    def fell_behind(self, connection: Client) -> None:
+    def add_write_blocked(self, connection: Client) -> None:
         """Record that a client has stopped reading, and schedule it: its input may have to be read first."""
-        self.behind[connection] = None
-        self._scheduler.go_on_later(connection)
+        self.write_blocked[connection] = None
+        self._scheduler.schedule(connection)
 
-    def caught_up(self, connection: Client) -> None:
+    def remove_write_blocked(self, connection: Client) -> None:
         """Record that a client reads again or has gone, and reschedule other write-blocked clients."""
-        if connection in self.behind:
-            del self.behind[connection]
-            for other in islice(self.behind, HANDED_ON_MAX):
-                self._scheduler.go_on_later(other)
+        if connection in self.write_blocked:
+            del self.write_blocked[connection]
+            for other in islice(self.write_blocked, RESCHEDULED_MAX):
+                self._scheduler.schedule(other)
 
     def may_hold(self, connection: Client) -> bool:
         """Return whether more input may be read from a write-blocked client."""
         if connection.buffered_bytes > PIPELINE_BYTES_MAX:
             return False
-        return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.behind), None) is connection
+        return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.write_blocked), None) is connection
 
     def forget(self, connection: Client) -> None:
         """Remove a closed client from the accounts."""
         self.total_bytes -= connection.buffered_bytes
         connection.buffered_bytes = 0
-        self._great.pop(connection, None)
-        self.caught_up(connection)
+        self._large.pop(connection, None)
+        self.remove_write_blocked(connection)

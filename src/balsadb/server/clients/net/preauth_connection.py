@@ -56,7 +56,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         "_closing",
         "_data",
         "_eof",
-        "_lock",
+        "_gate",
         "_logins",
         "_looping",
         "_parser",
@@ -73,7 +73,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._registry = registry
         self._logins = logins
         self._state = ClientState(0)
-        self._lock = AuthGate(self._state, registry.counts)
+        self._gate = AuthGate(self._state, registry.counts)
         self._parser = CommandParser(ARGUMENTS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX)
         self._data = b""
         """Input not fully parsed yet; the next command starts at `_at`."""
@@ -100,7 +100,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         """Start waiting for a login, or reject the connection if there is no slot."""
         self._transport = cast(asyncio.Transport, transport)
         self._state.user = NO_USER
-        if not self._registry.strangers.add(self, self._registry.room > 0):
+        if not self._registry.preauth.add(self, self._registry.room > 0):
             self._transport.write(encode_reply(TOO_MANY_CLIENTS, False))
             self._transport.close()
             self._closing, self._transport = self._transport, None
@@ -110,19 +110,19 @@ class LoginConnection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Forget the client."""
-        self._let_go()
+        self._release()
 
     def drop(self) -> None:
         """Close at once."""
         transport = self._transport or self._closing
         if transport is not None:
             transport.abort()
-        self._let_go()
+        self._release()
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         self._transport = self._closing = None
         self._data, self._at = b"", 0
-        self._registry.strangers.discard(self)
+        self._registry.preauth.discard(self)
         if self._attempt is not None:
             self._attempt.cancel()
         if self._timer is not None:
@@ -152,11 +152,11 @@ class LoginConnection(asyncio.BufferedProtocol):
             self.drop()
             return
         self._data, self._at = (self._data[self._at :] + data if self._data else data), 0
-        self._go_on()
+        self._process()
 
     # ----------------------------------------------------------------- commands
 
-    def _go_on(self) -> None:
+    def _process(self) -> None:
         """Process commands until a password has to be checked or the input is used up."""
         if not self._looping:
             self._looping = True
@@ -181,7 +181,7 @@ class LoginConnection(asyncio.BufferedProtocol):
 
     def _take(self, command: list[bytes]) -> None:
         self._registry.scheduler.commands_processed += 1
-        group = self._lock.sort([command])
+        group = self._gate.dispatch([command])
         for _, literal in group.literals:
             self._write(literal)
         if group.closing:
@@ -193,7 +193,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         error = self._parser.error
         assert error is not None
         # A client that speaks HTTP gets no error reply.
-        self._end(b"" if self._parser.hostile else b"-ERR %b\r\n" % _in_redis_words(error))
+        self._end(b"" if self._parser.hostile else b"-ERR %b\r\n" % _as_in_redis(error))
 
     def _write(self, reply: bytes) -> None:
         if self._transport is None:
@@ -204,10 +204,10 @@ class LoginConnection(asyncio.BufferedProtocol):
         else:
             self._transport.write(reply)
 
-    def _end(self, last_word: bytes = b"") -> None:
+    def _end(self, last_reply: bytes = b"") -> None:
         """Close after the written replies are sent. The login timeout bounds how long that may take."""
-        if last_word:
-            self._write(last_word)
+        if last_reply:
+            self._write(last_reply)
         if self._transport is not None:
             self._transport.close()
             self._closing, self._transport = self._transport, None
@@ -233,7 +233,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         if transport is None:
             return
         if refusal is None and self._registry.admits(login.user):
-            self._make_room(transport, login)
+            self._upgrade(transport, login)
             return
         refusal = refusal or TOO_MANY_CLIENTS
         self.checking = False
@@ -245,15 +245,15 @@ class LoginConnection(asyncio.BufferedProtocol):
                 self._end()
         if self._transport is not None:
             transport.resume_reading()
-            self._go_on()
+            self._process()
 
-    def _make_room(self, transport: asyncio.Transport, login: Login) -> None:
+    def _upgrade(self, transport: asyncio.Transport, login: Login) -> None:
         """Hand the transport and the remaining input to a new `ClientConnection`."""
         if transport.is_closing():
-            self._let_go()  # a client registered now would never get `connection_lost`
+            self._release()  # a client registered now would never get `connection_lost`
             return
         data = self._data[self._at :]
-        self._let_go()
+        self._release()
         client = ClientConnection(self._registry)
         transport.set_protocol(cast(asyncio.BaseProtocol, client))
         client.connection_made(transport)
@@ -270,7 +270,7 @@ class LoginConnection(asyncio.BufferedProtocol):
             client.eof_received()
 
 
-def _in_redis_words(error: bytes) -> bytes:
+def _as_in_redis(error: bytes) -> bytes:
     """Return a parser error, reworded as in Redis if only the pre-authentication limits cause it."""
     words = _TOO_LONG.get(error)
     return error if words is None else b"Protocol error: " + words

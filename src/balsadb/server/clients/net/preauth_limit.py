@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 SHARE: Final = 4
 """Unauthenticated connections may use a quarter of `maxclients`."""
-STRANGERS_MIN: Final = 8
+CONNECTIONS_MIN: Final = 8
 """Unauthenticated connections that are allowed however low `maxclients` is."""
 
 
@@ -22,7 +22,7 @@ class PreAuthConnections:
     """The unauthenticated connections, oldest first, within their share of `maxclients`."""
 
     def __init__(self, clients_max: int) -> None:
-        self._max = max(STRANGERS_MIN, clients_max // SHARE)
+        self._max = max(CONNECTIONS_MIN, clients_max // SHARE)
         self._connections: dict[PreAuthConnection, None] = {}
 
     def __len__(self) -> int:

@@ -65,7 +65,7 @@ class ClientRegistry:
         self.logins = logins
         if logins is not None:
             logins.confirm = self.confirm
-        self.strangers = PreAuthConnections(clients_max)
+        self.preauth = PreAuthConnections(clients_max)
         self.clients_max = clients_max
         self._clients_per_address_max = clients_per_address_max
         self._users_max = max(1, clients_max - clients_max // DEFAULT_SHARE - 1)
@@ -84,9 +84,9 @@ class ClientRegistry:
         self.sweeper: Sweeper = Sweeper(
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
-        self._inquiries: list[ReadBarrier] = []
+        self._barriers: list[ReadBarrier] = []
         """The node's own read barriers that completed in this turn."""
-        self._marked: list[Client] = []
+        self._to_flush: list[Client] = []
         self._time_due = True
         """True until the first request of a turn has passed the current time to the replica."""
         driver.on_finished = self.finished
@@ -95,8 +95,8 @@ class ClientRegistry:
         driver.on_missed = self._drop_subscribers
         self.tracking = Tracking(self._push, self._find, self._may_see, self._replica.track)
         driver.on_touched = self.tracking.tell
-        self.monitors = Monitors(self._push, self._may_hear, self.may_give, clock.wall_us)
-        self.uses = KeyFrequency()
+        self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
+        self.key_frequency = KeyFrequency()
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
@@ -107,7 +107,7 @@ class ClientRegistry:
             connection.flush()
             if connection.transport is not None:
                 connection.transport.close()
-        self.strangers.close()
+        self.preauth.close()
 
     # ---------------------------------------------------- for the connections
 
@@ -124,7 +124,7 @@ class ClientRegistry:
     @property
     def room(self) -> int:
         """How many more connections `maxclients` allows."""
-        return self.clients_max - len(self._connections) - len(self.strangers)
+        return self.clients_max - len(self._connections) - len(self.preauth)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether a user may have a connection slot; `connection` may already hold one."""
@@ -139,8 +139,8 @@ class ClientRegistry:
 
     def confirm(self, done: Callable[[ErrorReply | None], None]) -> None:
         """Call `done` once this node has applied all that is committed by now, or with an error reply."""
-        inquiry = ReadBarrier(done)
-        self._replica.submit(inquiry.request, self._clock.monotonic_ms())
+        barrier = ReadBarrier(done)
+        self._replica.submit(barrier.request, self._clock.monotonic_ms())
         self._driver.wake()
 
     def opened(self, connection: Client) -> bool:
@@ -194,7 +194,7 @@ class ClientRegistry:
         if self._replica.requests.held_bytes > HELD_BYTES_HIGH:  # as `Scheduler.overloaded`, without a call
             connection: Client = request.order.owner
             connection.throttle()
-            self.scheduler.go_on_later(connection)
+            self.scheduler.schedule(connection)
         self._driver.wake()
 
     def resume(self) -> None:
@@ -202,9 +202,9 @@ class ClientRegistry:
         self.pause.end()
         self._driver.wake()
 
-    def mark(self, connection: Client) -> None:
+    def flush_later(self, connection: Client) -> None:
         """Flush a connection at the end of the turn."""
-        self._marked.append(connection)
+        self._to_flush.append(connection)
         self._driver.wake_to_end()
 
     def clients(self) -> Sequence[ClientState]:
@@ -213,7 +213,7 @@ class ClientRegistry:
 
     def _may_hear(self, client: ClientState, argv: list[bytes]) -> bool:
         """Return whether a client still has permission for a subscription; if not, close it."""
-        if self.may_give(client, argv):
+        if self.may_run(client, argv):
             return True
         connection = self._connections.get(client.id)
         if connection is not None:
@@ -224,7 +224,7 @@ class ClientRegistry:
         connection = self._connections.get(client)
         return None if connection is None else connection.state
 
-    def may_give(self, client: ClientState, argv: list[bytes]) -> bool:
+    def may_run(self, client: ClientState, argv: list[bytes]) -> bool:
         """Return whether a client has permission to run a command."""
         if client.user == DEFAULT or self.logins is None:
             return True
@@ -238,7 +238,7 @@ class ClientRegistry:
 
     def _may_see(self, client: ClientState, key: bytes) -> bool:
         """Return whether a client may be told the name of a key that it has not read."""
-        return self.may_give(client, [b"EXISTS", key])
+        return self.may_run(client, [b"EXISTS", key])
 
     def _push(self, client: ClientState, data: bytes) -> None:
         """Send a client a push message."""
@@ -293,7 +293,7 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        marked = self._marked
+        to_flush = self._to_flush
         if self.slow_log.stopwatch.slow:
             self.slow_log.look(requests)
         if self.tracking.clients:
@@ -301,10 +301,10 @@ class ClientRegistry:
         for request in requests:
             owner = request.order.owner
             if not isinstance(owner, Client):
-                self._inquiries.append(owner)
-            elif not owner.marked:
-                owner.marked = True
-                marked.append(owner)
+                self._barriers.append(owner)
+            elif not owner.flush_pending:
+                owner.flush_pending = True
+                to_flush.append(owner)
 
     def flush(self) -> None:
         """Send all ready replies, with one write per connection, and then serve the deferred clients."""
@@ -313,11 +313,11 @@ class ClientRegistry:
             self.slow_log.look()  # commands that clients of other nodes sent
         if self.pause.active and self.pause.is_over:
             self.resume()
-        while self._inquiries:
-            self._inquiries.pop(0).flush()
-        marked, self._marked = self._marked, []
-        self.sweeper.lively.update(marked)
-        for connection in marked:
+        while self._barriers:
+            self._barriers.pop(0).flush()
+        to_flush, self._to_flush = self._to_flush, []
+        self.sweeper.active.update(to_flush)
+        for connection in to_flush:
             try:
                 connection.flush()
             except Exception as error:

@@ -55,7 +55,7 @@ class Scheduler:
         """Whether clients that send little may still be served after the turn's main budget is used up."""
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
-    def go_on_later(self, connection: Client) -> None:
+    def schedule(self, connection: Client) -> None:
         """Queue a connection for a time slice. No slices are given while the node is overloaded."""
         self._waiting[connection] = None
 
@@ -82,14 +82,14 @@ class Scheduler:
     def end_turn(self) -> None:
         """Reset the budgets and serve the queued clients, after all other clients have their replies."""
         if self._writing:
-            self._write_on()
+            self._continue_writing()
         self._resumes_left = TURN_RESUMES_MAX
         self.commands_processed_max = self.commands_processed + TURN_COMMANDS_MAX
         self._until = 0.0
         if self._waiting and not self.overloaded:
-            self._go_on()
+            self._serve_waiting()
 
-    def _write_on(self) -> None:
+    def _continue_writing(self) -> None:
         """Continue long replies, client by client, until the time budget is used up."""
         until = perf_counter() + TURN_OUTPUT_SECONDS_MAX
         while self._writing:
@@ -104,7 +104,7 @@ class Scheduler:
         if self._writing:
             self._driver.wake_to_end()
 
-    def _go_on(self) -> None:
+    def _serve_waiting(self) -> None:
         """Let queued clients process deferred input or resume reading, until the time budget is used up."""
         self._until = perf_counter() + TURN_INPUT_SECONDS_MAX
         before = -1
@@ -114,7 +114,7 @@ class Scheduler:
             gathering, self._gathering = self._gathering, {}
             for connection in gathering:
                 try:
-                    connection.pass_on_gathered()
+                    connection.dispatch_gathered()
                 except Exception as error:
                     connection.fail(error)
             if not there_is_time:
@@ -133,7 +133,7 @@ class Scheduler:
             for connection in list(self._waiting):
                 del self._waiting[connection]
                 try:
-                    connection.go_on()
+                    connection.run_slice()
                 except Exception as error:
                     connection.fail(error)
                 if self.overloaded or not self.has_time():

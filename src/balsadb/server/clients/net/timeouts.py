@@ -43,7 +43,7 @@ class Sweeper:
         self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
         self._to_sweep: list[list[Client]] = []
         """The remaining parts of the current sweep."""
-        self.lively: set[Client] = set()
+        self.active: set[Client] = set()
         """Clients that were flushed, are stuck or have held memory since the last sweep. Only these need
         checking, and there may be ten thousand others."""
         self._most_buffered = 0
@@ -63,15 +63,15 @@ class Sweeper:
 
     def _sweep(self) -> None:
         if not self._to_sweep:
-            clients = self.to_look_at()
+            clients = self.to_check()
             self._to_sweep = [clients[part::SWEEP_PARTS] for part in range(SWEEP_PARTS)]
             self._give_back()
         self.sweep(self._to_sweep.pop())
 
-    def to_look_at(self) -> list[Client]:
+    def to_check(self) -> list[Client]:
         """Return the clients that the next sweep has to check."""
-        clients = list(self._connections.values() if self.idle_ms_max else self.lively)
-        self.lively.clear()
+        clients = list(self._connections.values() if self.idle_ms_max else self.active)
+        self.active.clear()
         return clients
 
     def _give_back(self) -> None:
@@ -84,26 +84,26 @@ class Sweeper:
         """Close clients that are stuck or idle: they hold memory and a connection slot."""
         for connection in connections:
             try:
-                self._look_at(connection)
+                self._check(connection)
             except Exception as error:
                 connection.fail(error)
 
-    def _look_at(self, connection: Client) -> None:
+    def _check(self, connection: Client) -> None:
         if connection.transport is None:
             return
         now_ms = self._replica.now_ms
         if connection.stuck_since_ms:
-            self.lively.add(connection)
-        if connection in self._buffers.behind:
-            self._scheduler.go_on_later(connection)
+            self.active.add(connection)
+        if connection in self._buffers.write_blocked:
+            self._scheduler.schedule(connection)
         if (why := connection.why_stuck(now_ms)) is not None:
             event_log.say("client-closed", "warning", remote=connection.state.address, message=why)
             connection.transport.abort()
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            connection.weigh()  # small amounts are not reported otherwise
-            self.lively.add(connection)
+            connection.update_memory()  # small amounts are not reported otherwise
+            self.active.add(connection)
 
     def _is_idle(self, connection: Client, now_ms: int) -> bool:
         """Return whether a client has been idle for too long, by the monotonic clock."""

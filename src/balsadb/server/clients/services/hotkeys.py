@@ -17,7 +17,7 @@ from balsadb.kv.state.session_record import ONCE_ARGUMENTS
 
 KEYS_MAX: Final = 10_000
 """Keys per generation. A count is dropped when its key is not accessed for a whole generation."""
-_LOOKS: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
+_NOT_COUNTED: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
 """Commands that don't count as an access, because tools send them for every key."""
 
 
@@ -41,7 +41,7 @@ class KeyFrequency:
             if command is not None and command.name == b"ONCE" and len(argv) > ONCE_ARGUMENTS:
                 argv = argv[ONCE_ARGUMENTS:]
                 command = lookup(argv[0])
-            if command is None or command.name in _LOOKS or not command.check_arity(len(argv)):
+            if command is None or command.name in _NOT_COUNTED or not command.check_arity(len(argv)):
                 continue
             for place in key_places(command.specs, argv):
                 name = hash((database, argv[place]))

@@ -35,11 +35,11 @@ class Monitors:
     """The monitoring clients of one node."""
 
     def __init__(
-        self, deliver: Deliver, may_hear: MayHear, may_give: MayHear, wall_us: Callable[[], int]
+        self, deliver: Deliver, may_hear: MayHear, may_run: MayHear, wall_us: Callable[[], int]
     ) -> None:
         """`may_hear` checks that a client may still monitor, `may_run` that it may run a shown command."""
         self.clients: dict[ClientState, None] = {}
-        self._deliver, self._may_hear, self._may_give = deliver, may_hear, may_give
+        self._deliver, self._may_hear, self._may_run = deliver, may_hear, may_run
         self._wall_us = wall_us
 
     def add(self, client: ClientState) -> None:
@@ -52,10 +52,10 @@ class Monitors:
         client.monitoring = False
         self.clients.pop(client, None)
 
-    def tell(self, giver: ClientState, database: int, commands: Sequence[list[bytes]]) -> None:
+    def tell(self, sender: ClientState, database: int, commands: Sequence[list[bytes]]) -> None:
         """Show commands that a client has sent to a database."""
         seconds, micros = divmod(self._wall_us(), 1_000_000)
-        begin = b"+%d.%06d [%d %b]" % (seconds, micros, database, giver.address.encode())
+        begin = b"+%d.%06d [%d %b]" % (seconds, micros, database, sender.address.encode())
         lines: list[tuple[list[bytes], bytes]] = []
         for argv in commands:
             words = disclose(argv)
@@ -65,7 +65,7 @@ class Monitors:
         for client in [*self.clients] if lines else ():
             if self._may_hear(client, [b"MONITOR"]):
                 free = client.user == DEFAULT
-                text = b"".join([line for argv, line in lines if free or self._may_give(client, argv)])
+                text = b"".join([line for argv, line in lines if free or self._may_run(client, argv)])
                 self._deliver(client, text)
 
 

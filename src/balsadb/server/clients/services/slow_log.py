@@ -84,15 +84,15 @@ class SlowLog:
         """Log the slow commands that the stopwatch found in this turn; `answered` gives their clients."""
         slow, self.stopwatch.slow = self.stopwatch.slow, []
         # By identity: the same command may have come from several clients.
-        givers: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
+        senders: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
         for request in answered:
             for argv in (*request.commands, *[read for _, read in request.reads]):
-                if id(argv) in givers:
-                    givers[id(argv)] = request.order.owner.state  # None for the node's own read barrier
+                if id(argv) in senders:
+                    senders[id(argv)] = request.order.owner.state  # None for the node's own read barrier
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
-            if (giver := givers[id(argv)]) is not None:
-                self.add(giver, argv, took_ns)
+            if (sender := senders[id(argv)]) is not None:
+                self.add(sender, argv, took_ns)
 
     def add(self, client: ClientState, argv: Sequence[bytes], took_ns: int) -> None:
         """Log a client's command if it reached the threshold."""

@@ -48,7 +48,7 @@ class Tracking:
         off.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
-        self._interests: dict[TrackingState, None] = {}
+        self._trackers: dict[TrackingState, None] = {}
         self._readers: dict[bytes, dict[TrackingState, Index]] = {}
         """For each key, the clients that have read it and the log index that each read reflected. Clients
         that have stopped tracking stay listed until the key changes."""
@@ -61,7 +61,7 @@ class Tracking:
     @property
     def clients(self) -> int:
         """How many clients track keys."""
-        return len(self._interests)
+        return len(self._trackers)
 
     @property
     def keys(self) -> int:
@@ -78,27 +78,27 @@ class Tracking:
         """How many prefixes clients have named."""
         return len(self._prefixes)
 
-    def begin(self, interest: TrackingState, prefixes: Sequence[bytes]) -> None:
+    def begin(self, tracker: TrackingState, prefixes: Sequence[bytes]) -> None:
         """Start tracking for a client: the keys that it reads, or all keys with one of `prefixes`."""
-        if not self._interests:
+        if not self._trackers:
             self._switch(True)
-        self._interests[interest] = None
+        self._trackers[tracker] = None
         for prefix in prefixes:
-            interest.prefixes[prefix] = None
-            self._prefixes.setdefault(prefix, {})[interest] = None
+            tracker.prefixes[prefix] = None
+            self._prefixes.setdefault(prefix, {})[tracker] = None
 
     def end(self, client: ClientState) -> None:
         """Stop tracking for a client."""
-        interest, client.tracking = client.tracking, None
-        if interest is None:
+        tracker, client.tracking = client.tracking, None
+        if tracker is None:
             return
-        interest.ended = True
-        del self._interests[interest]
-        for prefix in interest.prefixes:
-            del self._prefixes[prefix][interest]
+        tracker.ended = True
+        del self._trackers[tracker]
+        for prefix in tracker.prefixes:
+            del self._prefixes[prefix][tracker]
             if not self._prefixes[prefix]:
                 del self._prefixes[prefix]
-        if not self._interests:
+        if not self._trackers:
             self._switch(False)
             self._forget_keys()
 
@@ -116,29 +116,29 @@ class Tracking:
     def remember(self, requests: Sequence[Request]) -> None:
         """Track the keys that requests have read. Must run before `tell` gets the same turn's changes."""
         for request in requests:
-            interest: TrackingState | None = request.tracker
-            if interest is None or interest.ended:
+            tracker: TrackingState | None = request.tracker
+            if tracker is None or tracker.ended:
                 continue
             for key in keys_read(request):
                 readers = self._readers.get(key)
                 if readers is None:
                     readers = self._readers[key] = {}
                     self._bytes += KEY_BYTES + len(key)
-                if interest not in readers:
+                if tracker not in readers:
                     self._bytes += READER_BYTES
-                readers[interest] = request.seen_index
+                readers[tracker] = request.seen_index
         self._trim()
 
     def _trim(self) -> None:
         """Forget the oldest keys when there are too many, and tell their readers to drop their copies."""
         while self._bytes > KEYS_BYTES_MAX or len(self._readers) > self.keys_max > 0:
             key = next(iter(self._readers))
-            for interest in self._forget(key):
-                self._send(interest, [key])
+            for tracker in self._forget(key):
+                self._send(tracker, [key])
 
     def _forget(self, key: bytes) -> list[TrackingState]:
         self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(self._readers[key])
-        return [interest for interest in self._readers.pop(key) if not interest.ended]
+        return [tracker for tracker in self._readers.pop(key) if not tracker.ended]
 
     # ---------------------------------------------------------------- changes
 
@@ -147,8 +147,8 @@ class Tracking:
         for one in touched:
             if one.key is None:
                 self._forget_keys()
-                for interest in list(self._interests):
-                    self._send(interest, None)
+                for tracker in list(self._trackers):
+                    self._send(tracker, None)
             elif one.key in self._readers:
                 self._invalidate(one.key, one)
         if self._prefixes:
@@ -156,13 +156,13 @@ class Tracking:
 
     def _invalidate(self, key: bytes, change: Touched) -> None:
         readers = self._readers[key]
-        for interest, seen in list(readers.items()):
-            if seen >= change.index and not interest.ended:
+        for tracker, seen in list(readers.items()):
+            if seen >= change.index and not tracker.ended:
                 continue  # the client's read already included this change
-            del readers[interest]
+            del readers[tracker]
             self._bytes -= READER_BYTES
-            if not (interest.ended or (interest.no_loop and _writer(change) is interest.client)):
-                self._send(interest, [key])
+            if not (tracker.ended or (tracker.no_loop and _writer(change) is tracker.client)):
+                self._send(tracker, [key])
         if not readers:
             self._forget(key)
 
@@ -173,29 +173,29 @@ class Tracking:
             if one.key is not None:
                 writer = _writer(one)
                 writers[one.key] = writer if writers.get(one.key, writer) is writer else None
-        for prefix, interests in list(self._prefixes.items()):
+        for prefix, trackers in list(self._prefixes.items()):
             keys = [key for key in writers if key.startswith(prefix)]
-            for interest in list(interests):
-                client = interest.client
-                own = [key for key in keys if not (interest.no_loop and writers[key] is client)]
+            for tracker in list(trackers):
+                client = tracker.client
+                own = [key for key in keys if not (tracker.no_loop and writers[key] is client)]
                 if seen := [key for key in own if self._may_see(client, key)]:
-                    self._send(interest, seen)
+                    self._send(tracker, seen)
 
-    def _send(self, interest: TrackingState, keys: Sequence[bytes] | None) -> None:
+    def _send(self, tracker: TrackingState, keys: Sequence[bytes] | None) -> None:
         """Send a client an invalidation of `keys`; None means all keys."""
-        target: ClientState | None = interest.client
-        if interest.redirect:
-            target = self._find(interest.redirect)
+        target: ClientState | None = tracker.client
+        if tracker.redirect:
+            target = self._find(tracker.redirect)
         if target is None:
-            interest.broken = True
-            if interest.client.resp3:
-                broken = Push([b"tracking-redir-broken", interest.redirect])
-                self._deliver(interest.client, encode_reply(broken, True))
+            tracker.broken = True
+            if tracker.client.resp3:
+                broken = Push([b"tracking-redir-broken", tracker.redirect])
+                self._deliver(tracker.client, encode_reply(broken, True))
             return
         content: Reply = None if keys is None else list(keys)
         if target.resp3:
             self._deliver(target, encode_reply(Push([b"invalidate", content]), True))
-        elif interest.redirect and any(target.subscribed.values()):
+        elif tracker.redirect and any(target.subscribed.values()):
             self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False))
 
 
