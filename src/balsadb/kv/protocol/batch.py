@@ -9,12 +9,13 @@ A transaction is flat: a header `EXEC <n> [<key> <version> ...]` followed by its
 another version by then (rule S7). A batch is decoded once per node, when it is applied: the leader appends a
 follower's batch unread.
 
-Format 2 has one more field: the users of the commands (rule S7). It is written only for commands of users
-other than `default`, or when users are changed. So a node that knows format 1 alone serves beside newer ones
-as long as there are no users, and stops at the first entry about them instead of running it otherwise.
+Format 2 adds one field: the users who sent the commands (rule S7). It is written only for commands of users
+other than `default`, or when users are changed. So a node that knows only format 1 can run beside newer ones
+as long as there are no users, and stops at the first entry that involves them instead of applying it
+differently.
 
-Format 3 is the same, and says of each asker in which database. It is written as soon as the cluster's feature
-level is as high (`features.py`), and may hold every command of that level. Format 4 has the same layout.
+Format 3 adds each caller's database. It is written once the cluster reaches feature level 3 (`features.py`),
+and may hold any command of that level. Format 4 has the same layout.
 """
 
 from __future__ import annotations
@@ -31,20 +32,20 @@ from balsadb.kv.protocol.features import ROBUST, TYPES, USERS
 FORMAT_VERSION: Final = ROBUST
 """The newest version that this code writes and knows."""
 PLAIN_VERSION: Final = 1
-"""What it writes where `default` asks for everything."""
+"""The version written below `features.TYPES` when all commands come from `default`."""
 NUMBER_MAX: Final = 2**62
-"""No node, boot or sequence may be greater."""
+"""Upper bound of a node id, boot number or sequence number."""
 EXEC: Final = b"EXEC"
-"""First word of a transaction's header."""
+"""Command name of a transaction's header."""
 ONCE: Final = b"ONCE"
-"""Name of what runs one command exactly once in a session."""
+"""The wrapper that runs one command exactly once in a session."""
 ONCE_EXEC: Final = b"ONCE.EXEC"
-"""First word of the header of a transaction that runs exactly once in its session."""
+"""Command name of the header of a transaction that runs exactly once in a session."""
 RUN_AS: Final = b"ACL.AS"
-"""First word of a read by a user other than `default`, or not in database 0: ACL.AS name born database
-command [argument ...]. In no log."""
+"""The wrapper of a read by a user other than `default`, or outside database 0: `ACL.AS name born database
+command [argument ...]`. It never appears in the log."""
 RUN_AS_ARGUMENTS: Final = 4
-"""How many words stand before the command then."""
+"""Number of arguments before the command that `RUN_AS` wraps."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -73,7 +74,7 @@ def encode_batch(
     askers: Sequence[Caller] = (),
     level: int = 0,
 ) -> bytes:
-    """Return the payload of a batch, for members that have agreed on a feature level."""
+    """Encode a batch in the format of the cluster's feature level."""
     if level >= TYPES:
         version = _ROBUST if level >= ROBUST else _SELECTED
         return version + _ENCODER.encode((node, boot, sequence, commands, askers))
@@ -84,11 +85,11 @@ def encode_batch(
 
 
 def count_commands(payload: bytes) -> int:
-    """Return how many commands a payload has, as its first bytes say; 0 when they say something else.
+    """Return the number of commands according to a payload's header; 0 if the header is malformed.
 
     An estimate for callers that only need the size: nothing else is read, and nothing is checked.
     """
-    place = 2  # behind the version and the length of the outer array
+    place = 2  # skip the version and the outer array's header
     for _ in range(3):  # node, boot, sequence
         place += 1 + _NUMBER_BYTES.get(payload[place], 0) if place < len(payload) else 0
     head = payload[place : place + 5]

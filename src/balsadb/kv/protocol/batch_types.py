@@ -1,4 +1,4 @@
-"""What a batch of commands says. `batch.py` makes and reads the payload that carries it."""
+"""The decoded form of a batch of commands. `batch.py` encodes and decodes the payload."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import msgspec
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """Commands in the order in which their origin took them, with the origin's name for them (rule P2).
+    """Commands in the order in which their origin received them, with the batch's unique id (rule P2).
 
-    With one more field it is no batch of this format: a node that skipped the field would run the rest
-    otherwise than a version that knows it (rule S4).
+    Unknown fields are rejected: a node that ignored one would apply the batch differently from a version that
+    knows it (rule S4).
     """
 
     node: int
     """The node whose clients sent the commands."""
     boot: int
-    """Which start of that node's process made the batch."""
+    """Identifies the run of the node's process that created the batch."""
     sequence: int
     """Number of the batch within the boot; the first is 1."""
     commands: list[list[bytes]]
@@ -23,19 +23,19 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unkno
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """Whose commands some of a batch are."""
+    """The user who sent a range of a batch's commands."""
 
     start: int
-    """Position of the first one."""
+    """Position of the first command of the range."""
     count: int
-    """How many they are, those inside of transactions included."""
+    """Number of commands in the range, including those inside transactions."""
     user: bytes
     born: int
-    """Log index at which that user was made; 0 for `default`."""
+    """Log index at which the user was created; 0 for `default`."""
 
 
 class SelectedCaller(Caller, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """The same, and in which database the commands begin."""
+    """A caller, with the database that is selected at the start of its commands."""
 
     database: int = 0
 
@@ -44,11 +44,11 @@ class CallerBatch(Batch, frozen=True, array_like=True, gc=False):
     """A batch in which not all commands are those of `default`."""
 
     askers: list[Caller] = []
-    """Ascending; all other commands are those of `default`."""
+    """Sorted by position. Commands outside these ranges belong to `default`."""
 
 
 class SelectedBatch(Batch, frozen=True, array_like=True, gc=False):
-    """A batch that names the database of each asker."""
+    """A batch that names the database of each caller."""
 
     askers: list[SelectedCaller] = []
-    """Ascending; all other commands are those of `default` in database 0."""
+    """Sorted by position. Commands outside these ranges belong to `default`, in database 0."""

@@ -1,4 +1,4 @@
-"""Error replies that several commands share, in Redis' own words where Redis has the case."""
+"""Error replies that several commands share, with Redis' wording where Redis has the same error."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 
 
 class CommandFailed(Exception):
-    """Raised by a handler that has changed nothing, instead of returning the refusal."""
+    """Raised by a handler that has changed nothing, as an alternative to returning the error reply."""
 
     def __init__(self, refusal: ErrorReply) -> None:
         super().__init__(refusal.text)
@@ -46,15 +46,16 @@ REPLY_TOO_LONG: Final = ErrorReply(b"ERR reply would exceed %d bytes; nothing wa
 OVER_BUDGET: Final = ErrorReply(
     b"TRYAGAIN one log entry can change no more, and others came first; nothing was done"
 )
-"""Answered to a command and to all after it in its entry, once the entry's budget is used up (rule S5)."""
+"""The reply to a command, and to all later ones in its entry, once the entry's write budget is used up (rule
+S5)."""
 SCRIPT_TOO_LARGE: Final = ErrorReply(
     b"ERR script ended because it would change more than %d bytes; nothing was done" % CHANGE_BYTES_MAX
 )
-"""Answered to a script that no entry has room for, so that trying again is of no use."""
+"""The reply to a script that exceeds the budget of a whole entry, so that a retry can't succeed."""
 TRANSACTION_TOO_LARGE: Final = ErrorReply(
     b"EXECABORT Transaction discarded because it would change more than %d bytes." % CHANGE_BYTES_MAX
 )
-"""Answered to an EXEC that no entry has room for, so that trying again is of no use."""
+"""The reply to an EXEC that exceeds the budget of a whole entry, so that a retry can't succeed."""
 NOT_IN_TRANSACTION: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
 USES_NOT_COUNTED: Final = ErrorReply(
     b"ERR An LFU maxmemory policy is not selected, access frequency not tracked. BalsaDB evicts no keys"
@@ -87,7 +88,7 @@ REPLY_NOT_KEPT: Final = ErrorReply(
 REPLY_WITHHELD: Final = ErrorReply(
     b"DONE the command was done exactly once, and its user has no right to the reply any more"
 )
-"""These two say that something was done, though not by this request."""
+"""Both DONE errors mean that the command was executed, by an earlier attempt."""
 SESSION_OF_ANOTHER: Final = ErrorReply(b"ERR the session with this nonce belongs to another user")
 SESSION_LIVES: Final = ErrorReply(b"ERR the session belongs to another user, and lives on")
 SESSION_TABLE_FULL: Final = ErrorReply(b"TRYAGAIN there are too many sessions; none was opened")
@@ -129,52 +130,52 @@ _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
 def unknown_command(argv: list[bytes]) -> ErrorReply:
-    """Refuse a name that the table lacks, repeating at most 128 bytes of the name and of the arguments."""
+    """Return the error for an unknown command, quoting at most 128 bytes each of name and arguments."""
     shown = b""
     for word in argv[1:]:
         if len(shown) >= SHOWN_BYTES_MAX:
             break
         shown += b"'%b' " % _text(word, SHOWN_BYTES_MAX - len(shown))
     name = _text(argv[0], SHOWN_BYTES_MAX) if argv else b""
-    # No text of a client may end its line early and so forge another reply (bad input 23).
+    # Client input must not be able to end the line and forge another reply (bad input 23).
     text = b"ERR unknown command '%b', with args beginning with: %b" % (name, shown)
     return ErrorReply(text.translate(_LINE_ENDS))
 
 
 def wrong_arity(name: bytes) -> ErrorReply:
-    """Refuse a wrong number of arguments; a subcommand is named as `client|id`."""
+    """Return the error for a wrong number of arguments. A subcommand is named like `client|id`."""
     return ErrorReply(b"ERR wrong number of arguments for '%b' command" % name.lower())
 
 
 def no_permission(user: bytes, name: bytes) -> ErrorReply:
-    """Refuse a command that a user has no right to; a subcommand is named as `CONFIG|GET`."""
+    """Return the error for a command that a user may not run. A subcommand is named like `CONFIG|GET`."""
     return ErrorReply(b"NOPERM User %b has no permissions to run the '%b' command" % (user, name.lower()))
 
 
 def bad_modifier(modifier: bytes, problem: bytes) -> ErrorReply:
-    """Refuse an ACL SETUSER because of one of its words."""
+    """Return the error for an invalid ACL SETUSER modifier."""
     text = b"ERR Error in ACL SETUSER modifier '%b': %b" % (_text(modifier, SHOWN_BYTES_MAX), problem)
     return ErrorReply(text.translate(_LINE_ENDS))
 
 
 def invalid_expire_time(command: bytes) -> ErrorReply:
-    """Refuse a time at which nothing can expire; the command is named in lower case."""
+    """Return the error for an invalid expiry time. `command` must be in lower case."""
     return ErrorReply(b"ERR invalid expire time in '%b' command" % command)
 
 
 def shown(word: bytes) -> bytes:
-    """Return the beginning of a client's word, so that it can stand in an error."""
+    """Truncate and sanitize a client's argument for use in an error reply."""
     return _text(word, SHOWN_BYTES_MAX).translate(_LINE_ENDS)
 
 
 def unknown_subcommand(family: bytes, name: bytes) -> ErrorReply:
-    """Refuse a subcommand that a family lacks."""
+    """Return the error for an unknown subcommand."""
     text = b"ERR unknown subcommand '%b'. Try %b HELP." % (_text(name, SHOWN_BYTES_MAX), family)
     return ErrorReply(text.translate(_LINE_ENDS))
 
 
 def _text(word: bytes, size: int) -> bytes:
-    """Return the beginning of a word as C's printf shows it: up to `size` bytes or the first NUL."""
+    """Truncate an argument as C's printf would: at `size` bytes or the first NUL."""
     return word[:size].partition(b"\0")[0]
 
 
@@ -199,7 +200,7 @@ def skipped(index: int) -> ErrorReply:
 
 
 def check_items(count: int, command: bytes, instead: bytes) -> None:
-    """Refuse to look at more items than one command may, and name what to use instead."""
+    """Raise CommandFailed if a command would process more than `ITEMS_MAX` items; suggest `instead`."""
     if count > ITEMS_MAX:
         raise CommandFailed(
             ErrorReply(

@@ -1,13 +1,13 @@
-"""Classes of keyspace events, by the letters that Redis gives them."""
+"""Classes of keyspace notifications, and their letters in `notify-keyspace-events`."""
 
 from __future__ import annotations
 
 from typing import Final
 
 KEYSPACE: Final = 1 << 0
-"""Events are told on the channels of keys."""
+"""Publish on the `__keyspace@<db>__:<key>` channels."""
 KEYEVENT: Final = 1 << 1
-"""Events are told on the channels of events."""
+"""Publish on the `__keyevent@<db>__:<event>` channels."""
 GENERIC: Final = 1 << 2
 STRING: Final = 1 << 3
 LIST: Final = 1 << 4
@@ -16,15 +16,14 @@ HASH: Final = 1 << 6
 SORTED_SET: Final = 1 << 7
 EXPIRED: Final = 1 << 8
 EVICTED: Final = 1 << 9
-"""Never happens here."""
+"""Never emitted, because BalsaDB evicts no keys."""
 STREAM: Final = 1 << 10
 FOLLOWED: Final = 1 << 11
-"""No event: nodes keep what happens to keys for clients that follow changes (`kv.state.change_feed`). Redis
-has the
-letter for events of modules."""
+"""Not an event class: enables the change feed (`kv.state.change_feed`). Redis uses its letter for module
+events."""
 NEW: Final = 1 << 12
 MISS: Final = 1 << 13
-"""A read has not found a key. The node that answers tells it, to its own subscribers."""
+"""A read missed a key. Only the node that serves the read publishes this, to its own subscribers."""
 
 _IN_ALL: Final = {
     b"g": GENERIC,
@@ -39,13 +38,13 @@ _IN_ALL: Final = {
     b"d": FOLLOWED,
 }
 _ALL: Final = 0b1111_1111_1100
-"""All of these."""
+"""The classes that the letter `A` selects."""
 _OTHERS: Final = {b"n": NEW, b"K": KEYSPACE, b"E": KEYEVENT, b"m": MISS}
 _LETTERS: Final = {**_IN_ALL, **_OTHERS, b"A": _ALL}
 
 
 def parse_classes(letters: bytes) -> int | None:
-    """Return the classes that letters stand for, or None when one means nothing."""
+    """Parse a string of class letters; return None if a letter is unknown."""
     classes = 0
     for at in range(len(letters)):
         found = _LETTERS.get(letters[at : at + 1])

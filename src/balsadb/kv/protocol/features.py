@@ -1,13 +1,13 @@
-"""What the members of a cluster can do together.
+"""Feature levels: which commands and behavior all members of a cluster support.
 
-Every node runs every command of the log. So a command that a member's version does not know must not get
-there. A node says in its hello up to which *level* it can run commands. When all members have said that
-they know a higher one, the leader raises the level of the cluster by an entry of the log, for ever. From
-then on batches have the format with the number of that level, which an older program refuses with a
-sentence instead of running them otherwise; and until then a node refuses what needs the level.
+Every node applies every command in the log, so a command that some member's version does not know must never
+get there. Each node announces its highest *level* in its hello. When all members support a higher level, the
+leader raises the cluster's level with a log entry, permanently. From then on batches use the format with that
+level's number, which an older version rejects with an error message instead of applying it differently. Until
+then, nodes reject commands that need the level.
 
-A new command, or a change of what an old one does, belongs to a new level: a row here, `Command.level`, and
-`Keyspace.level` where a handler must still do what older members do.
+A new command, or a change in an existing command's effect, needs a new level: a constant here,
+`Command.level`, and a check of `Keyspace.level` wherever a handler must still behave like older members.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from typing import Final
 PLAIN: Final = 1
 """Strings, transactions, sessions."""
 USERS: Final = 2
-"""Commands in the name of users. Not agreed upon: it is used as soon as there is a user."""
+"""Commands on behalf of ACL users. Not negotiated: it is used as soon as a user exists."""
 TYPES: Final = 3
-"""Databases with numbers, and values that are not strings. Sessions end with their user, and each user has a
-share of them."""
+"""Numbered databases and non-string types. Sessions end with their user, and each user has a quota of
+them."""
 ROBUST: Final = 4
 """Whatever a command or a script observes follows from the log alone, and so does a script's step count."""
 AGREED: Final = (TYPES, ROBUST)
 """The levels to which a leader raises a cluster, ascending."""
 NEWEST: Final = ROBUST
-"""What this program knows."""
+"""The highest level that this version supports."""
 UNSHARED: Final = NEWEST + 1
-"""Of commands that a node answers by itself and that members of the newest level need not know. So nothing
-that all members must decide alike goes by their names: neither users' rights nor scripts."""
+"""The level of node-local commands that members at the newest level may not know. No replicated decision may
+depend on their names, neither in ACL rules nor in scripts."""

@@ -1,7 +1,7 @@
 """Glob patterns of SCAN and KEYS, as Redis has them: `*`, `?`, `[a-z]`, `[^x]`, `\\`.
 
-A pattern is cut at its stars into pieces of a fixed length each, which are looked for one after the other and
-never again. So the work is at most len(pattern) * len(key) steps, where backtracking would be exponential.
+A pattern is split at its stars into fixed-length pieces, which are matched left to right without
+backtracking. So matching takes at most len(pattern) * len(key) steps instead of exponential time.
 """
 
 from __future__ import annotations
@@ -10,12 +10,13 @@ import re
 from typing import Final
 
 PATTERN_BYTES_MAX: Final = 256
-"""Length of a pattern; longer ones are refused."""
+"""Maximum length of a pattern."""
 
 _ESCAPED: Final = re.compile(rb"\\x([01][0-9a-f]|20|5c|7f|[89a-f][0-9a-f])")
-"""A byte that is written so: a part of a blank, or a backslash that would make another one look so."""
+"""A `\\xNN` escape of `write_pattern`: a byte of a whitespace character, or a backslash that would otherwise
+look like an escape."""
 _BLANK: Final = re.compile(r"[\0-\x1f\x7f\s]")
-"""What ends a word somewhere, as `str.split` and terminals see it."""
+"""Whitespace and control characters, which `str.split` or a terminal may treat as separators."""
 
 _STAR, _ANY, _OPEN, _CLOSE, _ESCAPE, _NOT, _RANGE = b"*?[]\\^-"
 _NOTHING: Final = b"(?!)"
@@ -28,7 +29,7 @@ class Glob:
 
     def __init__(self, pattern: bytes) -> None:
         pieces, self.prefix = _pieces(pattern)
-        """`prefix` is how every key that matches begins."""
+        """`prefix` is the literal prefix of every matching key."""
         self._all = pattern == b"*"
         # The expression of a piece has no repetition: it matches a fixed number of bytes in one way.
         compiled = [re.compile(piece, re.DOTALL) for piece in pieces]
@@ -55,7 +56,7 @@ class Glob:
 
 
 def _pieces(pattern: bytes) -> tuple[list[bytes], bytes]:
-    """Return the expressions of the pieces between stars, and the plain text that a pattern begins with."""
+    """Return the regular expressions of the pieces between stars, and the pattern's literal prefix."""
     pieces: list[bytes] = [b""]
     prefix, plain = b"", True
     at = 0
@@ -87,9 +88,9 @@ def _pieces(pattern: bytes) -> tuple[list[bytes], bytes]:
 
 
 def _class(pattern: bytes, at: int) -> tuple[int, bytes]:
-    """Return where a class whose inside starts at `at` ends, and its expression.
+    """Parse the character class whose content starts at `at`; return its end and its regular expression.
 
-    A missing `]` ends it with the pattern.
+    Without a closing `]`, the class extends to the end of the pattern.
     """
     negated = at < len(pattern) and pattern[at] == _NOT
     if negated:
@@ -113,13 +114,13 @@ def _class(pattern: bytes, at: int) -> tuple[int, bytes]:
 
 
 def write_pattern(pattern: bytes) -> bytes:
-    """Return a pattern as one word for lines that are read again, with blanks as `\\x20`."""
+    """Escape a pattern as a single token that can be parsed again, with a space as `\\x20`."""
     text = _ESCAPED.sub(rb"\\x5cx\1", pattern).decode(errors="surrogateescape")
     return _BLANK.sub(_escape, text).encode(errors="surrogateescape")
 
 
 def read_pattern(word: bytes) -> bytes:
-    """Return the pattern of `write_pattern`."""
+    """Undo `write_pattern`."""
     return _ESCAPED.sub(lambda found: bytes.fromhex(found[1].decode()), word)
 
 

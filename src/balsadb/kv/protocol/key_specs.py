@@ -1,14 +1,14 @@
-"""Where the keys of a command stand among its words, and how it uses them: the key specifications of Redis 7.
+"""Redis 7 key specifications: which arguments of a command are keys, and how they are accessed.
 
-`parse` reads them in short, one after the other between semicolons:
+`parse_specs` reads a compact notation, with semicolons between specifications:
 
-    1:RW access          the first word behind the name
-    1..-1:RO access      all words from there to the end; 1..-1/2 every second one
-    2#:RO access         word 2 is a number, and that many keys follow it
-    STORE@6:OW update    the word behind STORE, which is looked for from word 6 on
-    STREAMS@1/2:RO       half of the words behind STREAMS
-    ?:RO access          anywhere: what the keys are follows from data
-    ?STORE:OW update     the word behind the last STORE of a SORT, which COMMAND INFO does not say
+    1:RW access          the first argument after the command name
+    1..-1:RO access      all arguments from there to the end; 1..-1/2 every second one
+    2#:RO access         argument 2 is a number, and that many keys follow it
+    STORE@6:OW update    the argument after STORE, which is searched for from argument 6 on
+    STREAMS@1/2:RO       the first half of the arguments after STREAMS
+    ?:RO access          unknown: the keys depend on the data
+    ?STORE:OW update     the argument after SORT's last STORE; COMMAND INFO reports it as unknown
 """
 
 from __future__ import annotations
@@ -26,22 +26,23 @@ class KeySpec:
     """One group of keys that are used in the same way."""
 
     access: tuple[bytes, ...]
-    """In Redis' words, such as RO, access."""
+    """Redis' key flags, such as RO and access."""
     first: int = 0
     """Position of the first key, or of the number of keys; 0 where that is not known."""
     last: int = 0
-    """Position of the last one counted from the first; a negative one counts from the end of all words."""
+    """Position of the last key, relative to the first. A negative value counts from the end of the
+    arguments."""
     step: int = 1
     counted: bool = False
     """True when there is a number at `first`, and that many keys follow it."""
     keyword: bytes = b""
-    """The key stands behind this word, which is looked for from `first` on."""
+    """If set, the key follows this keyword, which is searched for from `first` on."""
     halved: bool = False
-    """True when keys are the first half of all words behind the keyword."""
+    """True if the keys are the first half of the arguments after the keyword."""
     notes: bytes = b""
 
     def places(self, argv: Sequence[bytes]) -> Iterable[int]:
-        """Return the positions of the keys among the words of a command."""
+        """Return the positions of the keys in a command's arguments."""
         if self.keyword and not self.first:
             return _sort_target(argv)
         if self.keyword:
@@ -59,7 +60,7 @@ class KeySpec:
 
 
 _SORT_WORDS: Final = {b"LIMIT": 2, b"BY": 1, b"GET": 1, b"STORE": 1}
-"""Options of SORT, with the number of words that belong to each."""
+"""The options of SORT, each with its number of arguments."""
 
 
 def _sort_target(argv: Sequence[bytes]) -> tuple[int, ...]:
@@ -75,7 +76,7 @@ def _sort_target(argv: Sequence[bytes]) -> tuple[int, ...]:
 
 
 def parse_specs(text: bytes, notes: bytes = b"") -> tuple[KeySpec, ...]:
-    """Return the specifications that a text stands for; `notes` are on the first one."""
+    """Parse key specifications in the compact notation. `notes` is attached to the first one."""
     specs: list[KeySpec] = []
     for part in text.split(b";") if text else ():
         place, _, access = part.strip().partition(b":")
@@ -98,5 +99,5 @@ def parse_specs(text: bytes, notes: bytes = b"") -> tuple[KeySpec, ...]:
 
 
 def key_places(specs: Iterable[KeySpec], argv: Sequence[bytes]) -> list[int]:
-    """Return where all keys of a command stand that its words name."""
+    """Return the positions of all keys that a command's arguments name."""
     return [place for spec in specs for place in spec.places(argv) if place < len(argv)]

@@ -1,7 +1,7 @@
-"""Every bound that `apply` looks at.
+"""All limits that affect how a log entry is applied.
 
-These are constants of the format level: all replicas of a cluster must agree on them, so none is an option
-of a node (rule S4). Changing one needs a new format level.
+All replicas must agree on these limits, so none is a node option (rule S4). Changing one needs a new feature
+level.
 """
 
 from __future__ import annotations
@@ -9,76 +9,77 @@ from __future__ import annotations
 from typing import Final
 
 KEY_BYTES_MAX: Final = 64 * 1024
-"""Length of a key. Longer ones can't be written; reading one finds nothing."""
+"""Maximum length of a key. A longer key can't be written, and reads as missing."""
 VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Length of a value, however it came about."""
+"""Maximum length of a value, including the result of APPEND and similar commands."""
 CHANGE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Keys and values that one log entry may write; commands past it are told to try again (rule S5)."""
+"""The write budget: bytes of keys and values that one log entry may write. Commands beyond it get TRYAGAIN
+(rule S5)."""
 LONG_ROOT_BYTES: Final = 32 * 1024
-"""The record of a collection that is longer holds a long element. It counts there in full, however little
-of it changes, since it stays in memory until a checkpoint has written it."""
+"""A collection record above this size holds a long element. Any change charges its full size to the write
+budget, because the record stays in memory until a checkpoint has written it."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of all values in the one reply of a command or transaction; past it the command is refused."""
+"""Maximum size of the values in the reply to one command or transaction. Above it the command fails."""
 READS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Bytes of the replies to reads that came together; those behind them are told to try again. It is more than
-one connection may have unread, and no part of the format: reads change nothing."""
+"""Limit on the replies to one batch of reads; later reads get TRYAGAIN. It is above one connection's output
+limit. It is not fixed by the feature level, because reads change nothing."""
 DIGESTS_KEPT: Final = 16
-"""Digests that can still be asked for by their index (rule S8)."""
+"""Number of digests that can still be queried by log index (rule S8)."""
 SHOWN_BYTES_MAX: Final = 128
-"""How much of a client's own words an error text repeats, as in Redis."""
+"""How much of a client's arguments an error reply quotes, as in Redis."""
 NAME_BYTES_MAX: Final = 32
-"""No command's name is longer, so longer words are not worth a change of case."""
+"""No command name is longer, so longer arguments need not be converted to upper case."""
 ITEMS_MAX: Final = 131_072
-"""Items of collections that one command looks at or changes, so that others wait for some ten milliseconds at
+"""Collection items that one command may read or change, so that it delays others by some ten milliseconds at
 most."""
 ITEMS_PASSED_MAX: Final = 1_048_576
-"""The same where items are only compared, a leaf at a time."""
+"""The higher item limit for commands that only compare items, a leaf at a time."""
 LOOKUPS_MAX: Final = 4 * ITEMS_MAX
-"""Items times the keys in which one command looks each of them up."""
+"""Limit on items times keys, for a command that looks up each item in several keys."""
 LOOKED_BYTES: Final = 512
-"""This many bytes of a string that a command goes through count as much as an item."""
+"""Scanning this many bytes of a string counts as reading one item."""
 EXPIRED_PER_ENTRY_MAX: Final = 1_000
-"""Keys and sessions that one entry removes because they are due; further entries follow (rule S5)."""
+"""Expired keys and sessions that one entry deletes. Further entries delete the rest (rule S5)."""
 
 FIELDS_EXPIRED_MAX: Final = 32
-"""Fields of a hash that are removed at a time because they are due."""
+"""Expired fields of one hash that are deleted at a time."""
 
 SCRIPTS_MAX: Final = 1_024
-"""Scripts that EVALSHA knows."""
+"""Maximum number of cached scripts."""
 SCRIPTS_BYTES_MAX: Final = 1024 * 1024
-"""What they take together. Every checkpoint writes them all."""
+"""Maximum total size of the cached scripts. Every checkpoint writes them all."""
 
 LIBRARIES_MAX: Final = 1_024
-"""Libraries of functions that FCALL can run."""
+"""Maximum number of function libraries."""
 LIBRARIES_BYTES_MAX: Final = 512 * 1024
-"""What they take together. Every checkpoint and the description of a backup hold them all."""
+"""Maximum total size of the libraries. Every checkpoint and every backup's description hold them all."""
 
 SESSIONS_MAX: Final = 131_072
-"""Living sessions; past it none is opened."""
+"""Maximum number of live sessions."""
 SESSION_NONCE_BYTES_MAX: Final = 64
-"""Length of the name that a client draws for its session."""
+"""Maximum length of the random nonce with which a client opens a session."""
 SESSION_TTL_MS_MIN: Final = 1_000
 SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1_000
-"""Bounds of a session's time to live; one outside of them is refused."""
+"""Allowed range of a session's TTL."""
 SESSION_WINDOW: Final = 1_024
-"""Sequence numbers from a session's floor on that may be used; those beyond are refused."""
+"""How many sequence numbers, starting at a session's floor, may be in use."""
 SEQUENCE_MAX: Final = 2**62
-"""No sequence number and no acknowledgement may be greater."""
+"""Upper bound of a sequence number or acknowledgement."""
 SESSION_BYTES_MAX: Final = 256 * 1024
-"""What the kept replies of one session may take; past it a reply is not kept."""
+"""Limit on the size of one session's stored replies. Above it, large replies are not stored."""
 REPLIES_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The same for all sessions together."""
+"""Limit on the size of the stored replies of all sessions."""
 SESSIONS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""What the sequence numbers of all sessions may take, kept or not; past it nothing new runs in a session."""
+"""Limit on the command records of all sessions, with or without replies. Above it no session runs a new
+command."""
 
 USERS_MAX: Final = 1_000
-"""Users besides `default`."""
+"""Maximum number of users besides `default`."""
 USER_NAME_BYTES_MAX: Final = 128
-"""Length of a user's name."""
+"""Maximum length of a user name."""
 USER_PASSWORDS_MAX: Final = 8
-"""Passwords that a user may have at the same time."""
+"""Maximum number of passwords per user."""
 USER_PATTERNS_MAX: Final = 64
-"""Key patterns of a user."""
+"""Maximum number of key patterns per user."""
 USERS_BYTES_MAX: Final = 256 * 1024
-"""What all users together take in the state; past it a change is refused. Every checkpoint writes them
-all."""
+"""Maximum encoded size of all users. Every checkpoint writes them all."""

@@ -1,4 +1,4 @@
-"""Numbers as commands read them."""
+"""Parsing of integer arguments."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ INTEGER_MAX: Final = 2**63 - 1
 _TEXT_BYTES_MAX: Final = 20
 """Length of the longest 64-bit integer with its sign."""
 _SHORT_BYTES_MAX: Final = 18
-"""This many digits always fit. Digit by digit is four times as fast as int(), once it is compiled, and every
-command of a session has two numbers."""
+"""This many digits always fit in 64 bits. Compiled, parsing digit by digit is four times as fast as int(),
+and every command in a session carries two numbers."""
 _ZERO: Final = 0x30
 _NINE: Final = 0x39
 _SMALL: Final = 2**61
-"""Compiled code compares with this without making an object."""
+"""Compiled code compares with this bound without allocating an object."""
 
 
 def fits(number: int) -> bool:
-    """Tell whether a number has 64 bits."""
+    """Tell whether a number fits in a signed 64-bit integer."""
     return -_SMALL <= number <= _SMALL or INTEGER_MIN <= number <= INTEGER_MAX
 
 
 def integer(text: bytes) -> int | None:
-    """Return a 64-bit integer written in its one canonical way, or None.
+    """Parse a 64-bit integer in canonical decimal form; return None for anything else.
 
     Python's int() would also take `+5`, `05`, ` 5`, `1_0` and thousands of digits.
     """

@@ -1,7 +1,7 @@
-"""Reply values: what a command answers, before RESP2 or RESP3 gives it a form.
+"""Reply values: the results of commands, before they are encoded as RESP2 or RESP3.
 
-Replies are kept as values because the two protocols write them differently (rule S4). Bytes, integers,
-floats, booleans, None and lists stand for themselves; the types here are the rest.
+Replies are kept as values because the two protocols encode them differently (rule S4). Bytes, integers,
+floats, booleans, None and lists represent themselves; this module defines the other types.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 
 
 class Publication:
-    """Something that was published."""
+    """A pub/sub message."""
 
     __slots__ = ("channel", "content", "receivers", "shard")
 
@@ -20,16 +20,16 @@ class Publication:
         self.channel = channel
         self.content = content
         self.shard = shard
-        """Whether it is for subscribers of shard channels."""
+        """Whether the message is for a shard channel."""
         self.receivers = 0
-        """How many clients of this node have got it."""
+        """Number of this node's clients that received the message."""
 
 
 class Status(msgspec.Struct, frozen=True, gc=False):
     """A simple string, such as OK."""
 
     text: bytes
-    """One line, without its end."""
+    """One line, without the line ending."""
 
 
 class ErrorReply(msgspec.Struct, frozen=True, gc=False):
@@ -40,39 +40,39 @@ class ErrorReply(msgspec.Struct, frozen=True, gc=False):
 
 
 class NullArray(msgspec.Struct, frozen=True, gc=False):
-    """The absent array. RESP2 tells it from the absent string, which is None; RESP3 does not."""
+    """The null array. RESP2 distinguishes it from the null string, which is None; RESP3 does not."""
 
 
 class PublishCount(msgspec.Struct, frozen=True):
-    """How many clients have got a message: a number that only the node knows which answers."""
+    """The reply to PUBLISH: the number of receivers, which only the replying node knows."""
 
     message: Publication
 
 
 class Push(msgspec.Struct, frozen=True):
-    """Something that no command has asked for: a push in RESP3, an array in RESP2."""
+    """An out-of-band message: a push in RESP3, an array in RESP2."""
 
     items: list[Reply]
 
 
 class MultiReply(msgspec.Struct, frozen=True):
-    """More than one reply to one command, as SUBSCRIBE gives them. Nothing of it is ever in the log."""
+    """Several replies to one command, as for SUBSCRIBE. Never the result of a logged command."""
 
     replies: list[Reply]
 
 
 class Blocked(msgspec.Struct, frozen=True):
-    """A command that may wait has found nothing. No client gets this: the node runs the command again when a
-    key has changed."""
+    """A blocking command found no data. This is never sent to a client: the node runs the command again when
+    one of its keys changes."""
 
     timeout_ms: int
-    """How long it may wait; 0 for ever."""
+    """How long the command may block; 0 means forever."""
     otherwise: Reply
-    """Its answer when that time is over, or where nothing waits."""
+    """The reply on timeout, or in a context where blocking is not allowed."""
     since: tuple[int, int]
-    """Log index and position in the entry at which it has found nothing."""
+    """Log index and position at which the command found no data."""
     argv: list[bytes] | None = None
-    """What to run the next time; None for the same."""
+    """The command to run on wake-up; None to run the same one."""
 
 
 class MapReply(msgspec.Struct, frozen=True):
@@ -82,27 +82,26 @@ class MapReply(msgspec.Struct, frozen=True):
 
 
 class SetReply(msgspec.Struct, frozen=True):
-    """Values among which none is there twice: a set in RESP3, a list in RESP2."""
+    """Distinct values: a set in RESP3, an array in RESP2."""
 
     items: list[Reply]
     """In the order in which they are sent."""
 
 
 class Pairs(msgspec.Struct, frozen=True):
-    """Members with what belongs to each, in an order that counts. RESP2 writes a flat array, RESP3 one of
-    pairs."""
+    """Ordered pairs, such as members with scores. RESP2 writes a flat array, RESP3 an array of pairs."""
 
     pairs: list[tuple[Reply, Reply]]
 
 
 class KeyedReply(msgspec.Struct, frozen=True):
-    """What belongs to keys. RESP2 writes an array of pairs, RESP3 a map."""
+    """Results by key, as for XREAD. RESP2 writes an array of pairs, RESP3 a map."""
 
     pairs: list[tuple[Reply, Reply]]
 
 
 class Verbatim(msgspec.Struct, frozen=True, gc=False):
-    """Lines that people read: a verbatim string in RESP3, so that tools print it as it is."""
+    """Human-readable text: a verbatim string in RESP3, so that tools print it unescaped."""
 
     text: bytes
 
@@ -127,7 +126,7 @@ Reply: TypeAlias = (
     | list["Reply"]
     | None
 )
-"""Any reply. Never changed once it was handed out."""
+"""Any reply. It must not be modified once it has been returned."""
 
 OK: Final = Status(b"OK")
 QUEUED: Final = Status(b"QUEUED")
@@ -139,9 +138,10 @@ _LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED = ran
 
 
 def encode_reply(reply: Reply) -> Any:
-    """Return a reply as msgpack can write it: itself, or a list that begins with what it is.
+    """Convert a reply for msgpack: a scalar stays as it is, anything else becomes a list with a type tag
+    first.
 
-    Nothing whose reply is kept answers with a `Verbatim`; it would come back as in RESP2.
+    No command whose reply is stored returns a `Verbatim`, which would be decoded as a plain string.
     """
     match reply:
         case PublishCount():
@@ -169,7 +169,7 @@ def encode_reply(reply: Reply) -> Any:
 
 
 def decode_reply(data: Any) -> Reply:
-    """Return the reply of `encode_reply`. Raises ValueError, TypeError or IndexError for anything else."""
+    """Undo `encode_reply`. Raises ValueError, TypeError or IndexError for invalid data."""
     if not isinstance(data, list):
         if data is None or isinstance(data, bytes | int | float):
             return data

@@ -1,4 +1,4 @@
-"""How large a reply is. Every bound on replies has its figure from the one walk here."""
+"""The size of a reply. All limits on replies use the one traversal here."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from balsadb.kv.protocol.reply import (
 )
 
 ITEM_BYTES: Final = 16
-"""What each part of a reply counts for besides the bytes of its string."""
+"""Bytes charged for each element of a reply, excluding its string content."""
 
 
 def value_bytes(reply: Reply) -> int:
@@ -30,19 +30,19 @@ def value_bytes(reply: Reply) -> int:
 
 
 def reply_bytes(reply: Reply) -> int:
-    """Return what a reply counts for with all its parts. All replicas must agree on it (rules S2, S5)."""
+    """Return a reply's size including per-element overhead. All replicas must agree on it (rules S2, S5)."""
     return _walk(reply, ITEM_BYTES, None)
 
 
 def held_bytes(reply: Reply, seen: set[int]) -> int:
-    """Return what a reply keeps in this node's memory beside the strings whose ids are `seen`, and add its
-    own to those."""
+    """Return the memory that a reply holds, skipping strings whose ids are in `seen` and adding the
+    others."""
     return _walk(reply, ITEM_BYTES, seen)
 
 
 def _walk(reply: Reply, item_bytes: int, seen: set[int] | None) -> int:
-    """Return the bytes of a reply's strings, and `item_bytes` for each part. Without that only values count,
-    and no texts."""
+    """Return the size of a reply's strings plus `item_bytes` per element. If `item_bytes` is 0, status, error
+    and verbatim texts are not counted."""
     if isinstance(reply, bytes):
         if seen is not None:
             if id(reply) in seen:
@@ -69,8 +69,8 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None) -> int:
     elif isinstance(reply, MultiReply):
         return _walk(reply.replies, item_bytes, seen)
     elif isinstance(reply, PublishCount):
-        if seen is not None:  # a client gets a number, but until then the message stays
+        if seen is not None:  # the client gets a number, but the message is held until then
             size += _walk([reply.message.channel, reply.message.content], 0, seen)
-    elif not isinstance(reply, (NullArray, Blocked)):  # nothing keeps the latter as a reply
+    elif not isinstance(reply, (NullArray, Blocked)):  # a `Blocked` is never stored as a reply
         assert_never(reply)
     return size

@@ -1,7 +1,7 @@
-"""Scores of sorted sets: how they are read and ordered.
+"""Parsing and order-preserving encoding of sorted set scores.
 
-In the tree of ranks a key begins with 8 bytes that sort as the number does, and the member follows. So
-both are compared as bytes, which is quick.
+A key in the rank tree is 8 bytes that sort like the score, followed by the member. So one fast byte
+comparison orders by both.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ _DOUBLE: Final = struct.Struct(">d")
 _pack: Final = _DOUBLE.pack
 SCORE_BYTES: Final = _DOUBLE.size
 _SIGN: Final = 0x80
-"""Set in the first byte of a negative number, and in that of a key whose score is not."""
+"""The sign bit. It is set in a negative double, and in the encoded key of a non-negative score."""
 _OTHER_SIGN: Final[tuple[bytes, ...]] = tuple([bytes([byte ^ _SIGN]) for byte in range(256)])
 _INVERTED: Final = bytes(range(255, -1, -1))
-"""For `bytes.translate`. A number of this many bits would be slow where this is compiled."""
+"""A `bytes.translate` table that inverts all bits. Arithmetic on 64-bit integers is slow when compiled."""
 
 _NUMBER: Final = re.compile(rb"[+-]?(\d++\.?\d*+|\.\d++)([eE][+-]?\d++)?|[+-]?(inf|infinity)", re.IGNORECASE)
 _HEX: Final = re.compile(rb"[+-]?0x([0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(p[+-]?\d++)?", re.IGNORECASE)
@@ -28,7 +28,7 @@ _TEXT_BYTES_MAX: Final = 4_096
 
 
 def parse_score(text: bytes) -> float | None:
-    """Return the number that a text stands for as C's `strtod` reads it whole, or None; NaN is none."""
+    """Parse a whole string as C's `strtod` does; return None if it is invalid or NaN."""
     if len(text) > _TEXT_BYTES_MAX:
         return None
     plain = parse_plain(text)
@@ -45,14 +45,14 @@ def parse_score(text: bytes) -> float | None:
 
 
 def score_prefix(score: float) -> bytes:
-    """Return 8 bytes that sort as scores do; both zeros are the same."""
+    """Return 8 bytes that sort like the score. 0.0 and -0.0 encode alike."""
     packed: bytes = _pack(score + 0.0)
     first = packed[0]
     return packed.translate(_INVERTED) if first >= _SIGN else _OTHER_SIGN[first] + packed[1:]
 
 
 def score_of(rank_key: bytes) -> float:
-    """Return the score with which a key of the tree of ranks begins."""
+    """Decode the score at the start of a key of the rank tree."""
     first = rank_key[0]
     if first >= _SIGN:
         packed = _OTHER_SIGN[first] + rank_key[1:SCORE_BYTES]

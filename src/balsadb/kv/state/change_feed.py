@@ -1,7 +1,7 @@
-"""What the newest entries have done to keys, for clients that follow changes (`CHANGES`).
+"""A bounded history of recent key changes, for the `CHANGES` command.
 
-Each node keeps that for itself, in memory and up to a bound, from the moment on at which the log says that a
-client of any node wants it. It is no part of the state.
+Each node keeps its own history in memory, starting at the log entry that enables the feed for the cluster. It
+is not part of the replicated state.
 """
 
 from __future__ import annotations
@@ -16,30 +16,30 @@ from balsadb.kv.store.pages import Collection, Value
 from balsadb.util.compiled import mypyc_attr
 
 HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Bytes of what is kept; the oldest entries go first."""
+"""Size limit of the history. The oldest entries are evicted first."""
 CHANGE_BYTES: Final = 200
-"""What a change takes besides key and value."""
+"""Memory overhead of a change, excluding key and value."""
 LOOKED_MAX: Final = 10_000
-"""Changes that one command looks at, in whole entries; then it answers how far it has got."""
+"""Changes that one command scans, rounded up to whole log entries, before it replies with its progress."""
 _DROPPED_MAX: Final = 1_000
-"""Removed entries are dropped from the list when there are this many, and half of all."""
+"""The lists are compacted when more than this many entries, and more than half of all, are evicted."""
 
 
 @mypyc_attr(acyclic=True)
 class Change:
-    """What an entry has done to a key in the end."""
+    """The final effect of one log entry on one key."""
 
     __slots__ = ("generation", "key", "value")
 
     def __init__(self, generation: int, key: bytes | None, value: bytes | int | None) -> None:
         self.generation = generation
         self.key = key
-        """None: a whole database was emptied or exchanged, so any key may have changed."""
+        """None if a whole database was flushed or swapped, so that any key may have changed."""
         self.value = value
-        """Of a string; of a collection its kind (`kv.store.pages`). None: the key is gone."""
+        """A string's new value, a collection's kind (`kv.store.pages`), or None if the key was deleted."""
 
     def concerns(self, generation: int, prefix: bytes) -> bool:
-        """Tell whether a client that follows some keys of a database has to hear of it."""
+        """Tell whether the change matters to a client that follows a key prefix in one database."""
         return self.key is None or (self.generation == generation and self.key.startswith(prefix))
 
 
@@ -53,24 +53,24 @@ class ChangeFeed:
         self.begin(0)
 
     def begin(self, index: int) -> None:
-        """Forget everything, and know all changes behind an index from now on."""
+        """Discard the history and start recording after a log index."""
         self.began = index
-        """The node has seen all changes behind this index, whether it still knows them or not."""
+        """Log index after which this node has seen every change, including those evicted since."""
         self.oldest = index
-        """All changes behind this index are known."""
+        """Log index after which every change is still in the history."""
         self._indexes: list[int] = []
         self._changes: list[list[Change]] = []
         self._sizes: list[int] = []
         self._dropped = 0
-        """How many entries at the beginning of the lists are gone."""
+        """Number of evicted entries at the start of the lists."""
         self._bytes = 0
 
     def reaches(self, index: int) -> bool:
-        """Tell whether all changes behind an index are known."""
+        """Tell whether the history has every change after a log index."""
         return index >= self.oldest
 
     def add(self, index: int, observed: SideEffects, records: Records) -> list[Change]:
-        """Take what the newest entry has changed, and return it."""
+        """Record and return the changes of the entry that was just applied."""
         changes = [Change(0, None, None)] if observed.database_replaced else []
         size = 0
         for name in observed.changes:
@@ -97,7 +97,8 @@ class ChangeFeed:
     def behind(
         self, index: int, newest: int, generation: int, prefix: bytes
     ) -> tuple[int, list[tuple[int, Change]]]:
-        """Return how far this has got, at most to the `newest` entry, and what a client has to hear."""
+        """Return the log index that the scan reached, at most `newest`, and the matching changes after
+        `index`."""
         found: list[tuple[int, Change]] = []
         looked = 0
         for place in range(bisect_right(self._indexes, index, self._dropped), len(self._indexes)):

@@ -1,8 +1,8 @@
-"""The running checksum of what entries have done, by which nodes notice that they differ (rule S10).
+"""A running checksum of the effects of all entries, which detects diverged replicas (rule S10).
 
-Commands note each change in `RecordSpace.effects`: of keys, and of the items of collections. Pages are no
-part of it, so how a tree is laid out does not matter. What is noted is a format of feature level 4: a node
-that notes otherwise has diverged.
+Commands append each change to a key or to a collection's item to `RecordSpace.effects`. Pages are not
+included, so the layout of a tree does not matter. The form of the effects is a format of feature level 4: a
+node that records them differently counts as diverged.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _EXTEND: Final = google_crc32c.extend
 
 
 def _outline(value: object) -> object:
-    """Stand in for a stream, as it is when its entry ends."""
+    """Encode a stream in the effects as its metadata at the end of the entry."""
     assert isinstance(value, Collection)
     return outline(value)
 
@@ -28,7 +28,6 @@ _ENCODE: Final = msgspec.msgpack.Encoder(enc_hook=_outline).encode
 
 
 def extend(checksum: int, effects: list[object]) -> int:
-    """Return the checksum after one more entry. Two checksums that differ never become equal again by the
-    same effects."""
+    """Return the checksum after one more entry. Different checksums stay different under equal effects."""
     extended: int = _EXTEND(checksum, _ENCODE(effects))
     return extended

@@ -13,7 +13,7 @@ from balsadb.kv.protocol.reply import Reply
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _CHUNK_BYTES: Final = 64 * 1024
-"""Records collect up to this size before they are hashed: one call for many of them."""
+"""Records are buffered up to this size, so that one hash call covers many of them."""
 
 
 def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]]) -> bytes:
@@ -30,21 +30,22 @@ def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]]
 
 
 class Digests:
-    """The newest digests by log index, and the replies that wait for one.
+    """The most recent digests by log index, and the replies that are waiting for one.
 
-    A digest covers its whole entry, commands after RAFT.DIGEST in the same batch among them, so its reply
-    gets the digest only when the entry is done.
+    A digest covers its whole entry, including commands after RAFT.DIGEST in the same batch, so the reply is
+    filled in only when the entry has been applied.
     """
 
     __slots__ = ("_waiting", "kept")
 
     def __init__(self) -> None:
         self.kept: dict[int, bytes] = {}
-        """Hex digest by log index, ascending. Replicated state: a digest covers those before it."""
+        """Hex digests by log index, ascending. They are replicated state: each digest covers the earlier
+        ones."""
         self._waiting: list[list[Reply]] = []
 
     def load(self, kept: Iterable[tuple[int, bytes]]) -> None:
-        """Have these digests, and no reply that waits."""
+        """Replace the digests, and drop any waiting replies."""
         self.kept, self._waiting = dict(kept), []
 
     def request(self, index: int) -> Reply:
@@ -55,7 +56,7 @@ class Digests:
 
     @property
     def wanted(self) -> bool:
-        """Tell whether a reply waits for the digest of the entry under way."""
+        """Tell whether a reply is waiting for the digest of the entry being applied."""
         return bool(self._waiting)
 
     def fulfil(self, index: int, digest: bytes) -> None:

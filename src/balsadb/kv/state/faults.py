@@ -1,7 +1,7 @@
 """Commands that raise an exception (rule S9).
 
-A handler that raises may have made some of its changes, so the state machine is of no use until it is rolled
-back. Whether the command is then skipped is for the cluster to decide (`replica.appliers`).
+A handler that raises may have made some of its changes, so the state machine is unusable until it is rolled
+back. The cluster then decides whether to skip the command (`replica.appliers`).
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import Final
 
 EXPIRY: Final = 2**32 + 1
-"""In the place of a command's position: the removal of what is due, with which each entry begins."""
+"""Pseudo position for the deletion of expired keys at the start of each entry."""
 ALL_COMMANDS: Final = 2**32 + 2
-"""In the place of a command's position: every command of the entry."""
+"""Pseudo position for all commands of an entry."""
 EXPIRY_PAUSE_MS: Final = 60_000
-"""After a verdict about it nothing is removed for so long, since the next entry would raise as well."""
+"""How long active expiry pauses after a verdict about it, since the next entry would raise too."""
 FRAMES_MAX: Final = 24
-"""Frames that are kept of a traceback: the innermost ones."""
+"""Number of innermost frames kept of a traceback."""
 
 
 class Fault:
@@ -25,23 +25,24 @@ class Fault:
 
     def __init__(self, index: int, position: int, command: str, error: BaseException | None) -> None:
         self.index = index
-        """Of the log entry; 0 for a read, which has none."""
+        """Log index of the entry; 0 for a read."""
         self.position = position
-        """Of the command or transaction in its entry, or `EXPIRY` or `ALL_COMMANDS`."""
+        """Position of the command or transaction in its entry, or `EXPIRY` or `ALL_COMMANDS`."""
         self.command = command
-        """Its name."""
+        """The command's name."""
         self.error = "" if error is None else type(error).__name__
         """The class of the exception; empty when `is_forced`."""
         self.traceback = "" if error is None else _traceback(error)
 
     @property
     def is_forced(self) -> bool:
-        """Tell whether nothing has raised, but an operator has forbidden the entry to run."""
+        """Tell whether an operator has forbidden the entry to run, rather than a command having raised."""
         return not self.error
 
 
 class EntryFailed(Exception):
-    """An entry has raised. The state machine must be rolled back before it is used again."""
+    """Applying an entry raised an exception. The state machine must be rolled back before it is used
+    again."""
 
     def __init__(self, fault: Fault) -> None:
         super().__init__(f"{fault.command} in log entry {fault.index} raised {fault.error}")

@@ -1,8 +1,9 @@
 """The keys as a command sees them: reads, and writes that check limits and stamp revisions.
 
-A write either happens as a whole or returns the refusal that the command answers, so a command that makes
-its one write last has all its effects or none. A command that changes a collection step by step first asks
-for room (`spend`, `check_room`), which raises the refusal; behind that nothing refuses any more.
+A write either succeeds completely or returns the error reply for the command, so a command whose only write
+comes last is atomic. A command that modifies a collection in several steps first reserves its share of the
+entry's write budget (`spend`, `check_room`), which raises CommandFailed if there is not enough. After that
+nothing may fail.
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ if TYPE_CHECKING:
 
 _TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
 _NOTED_BYTES_MAX: Final = 4_096
-"""Of a longer value the effects hold the checksum, so that it is not copied."""
+"""A longer value is represented in the effects by its CRC, so that it is not copied."""
 
 
 def _noted(value: Value) -> object:
-    """Return what stands for a value among the effects."""
+    """Return the representation of a value in the entry's effects."""
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
     assert isinstance(value, Collection)
@@ -85,60 +86,60 @@ class Keyspace(RecordSpace):
     )
 
     history: ChangeFeed
-    """What the newest entries have done. Given from outside; a transaction has none."""
+    """The change feed. Set by the state machine; a transaction's keyspace has none."""
     users: UsersView
-    """The rights of users. Given from outside, as `inside` is."""
+    """Users and their permissions. Set by the state machine."""
     inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply]
-    """Runs a command within another one, or answers the refusal when it must not stand there. Given from
-    outside, because only the module that runs commands knows the table of all of them."""
+    """Runs a command nested in another, or returns the given error if it is not allowed there. Injected,
+    because the command table is in a higher layer."""
 
     def __init__(
         self, records: Records, digests: Digests, sessions: Sessions, cursors: Cursors | None = None
     ) -> None:
         super().__init__(records)
         self._inner: Keyspace | None = None
-        """In which its transactions run, one after the other."""
+        """The keyspace that is reused for each transaction on this one."""
         self.observed = SideEffects()
         self.scripts = Scripts()
         self.libraries = Libraries()
         self.scripting = 0
         """Not 0 while a script runs: 1 for one that may only read, 2 for any other."""
         self.ahead_ms = 0
-        """How far log time is ahead of the true time, in which clients give and hear dates (rule S6)."""
+        """How far log time is ahead of wall-clock time, in which clients send and receive timestamps (rule
+        S6)."""
         self.cursors = cursors or Cursors()
-        """Where the scans that this node answers have got to."""
+        """The SCAN cursors that this node has issued."""
         self.digests = digests
         self.sessions = sessions
         self.classes = 0
-        """What clients want to hear of (`kv.protocol.event_classes`)."""
+        """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
         self.events = 0
-        """The same, or 0 when there is no channel on which it would be told."""
+        """`classes`, or 0 if neither keyspace nor keyevent channels are enabled."""
         self.asker: AccountView | None = None
-        """The user of the command under way; None for one that may do everything (rule S7)."""
+        """The user of the running command; None for one with all permissions (rule S7)."""
         self.draws = 0
-        """How often reads between entries have drawn something."""
+        """Number of reads outside the log that have used randomness."""
         self.luck = 0
-        """What makes a read between entries draw otherwise than the one before; 0 for all that is in the
-        log."""
+        """Extra random seed, so that successive reads outside the log differ. 0 for commands in the log."""
         self.skips: tuple[int, ...] = ()
-        """Positions in the entry under way that verdicts have said to skip (rule S9)."""
+        """Positions in the current entry that a verdict says to skip (rule S9)."""
         self.spent = 0
-        """Bytes written by the entry under way (rule S5)."""
+        """Bytes written by the current entry, counted against its write budget (rule S5)."""
         self.read_bytes = 0
-        """Bytes of the replies to the reads that ride along with it. No part of the state."""
+        """Total size of the replies to the reads that are served with the current entry. Not replicated."""
         self.steps: i64 = 0
-        """What the scripts of a transaction have taken together."""
+        """Steps used by all scripts of the current transaction."""
 
     def __len__(self) -> int:
         """Return the number of keys of the database."""
         return self.databases.size(self.database, len(self.records))
 
     def begin(self) -> Keyspace:
-        """Return a keyspace like this one for the changes of a transaction, until `end`."""
+        """Begin a transaction, and return the keyspace that buffers its writes until `end`."""
         inner = self._inner
         if inner is None:
             inner = self._inner = self.within(OverlayStore(self.records))
-        else:  # to make another one takes longer than a short script
+        else:  # creating a keyspace takes longer than running a short script
             inner._follow(self)
         return inner
 
@@ -161,7 +162,7 @@ class Keyspace(RecordSpace):
         self.pass_time(outer.log_time_ms, outer._overdue)
 
     def commit(self) -> None:
-        """Make the changes of the transaction that has begun."""
+        """Apply the writes of the current transaction."""
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
@@ -173,7 +174,7 @@ class Keyspace(RecordSpace):
         self.select(self.database)
 
     def end(self) -> None:
-        """Forget the transaction that has begun, committed or not."""
+        """End the current transaction, discarding its writes unless it was committed."""
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
@@ -182,7 +183,7 @@ class Keyspace(RecordSpace):
         inner.effects.clear()
 
     def recover(self) -> None:
-        """Be as between two commands, after one has raised."""
+        """Reset the per-command state after a command has raised an exception."""
         self._inner = self.asker = None
         self.sessions.asker = b""
         self.scripting = self.luck = 0
@@ -195,7 +196,7 @@ class Keyspace(RecordSpace):
 
     @property
     def date_ms(self) -> int:
-        """The true time at the newest entry, for commands that tell clients the time."""
+        """Wall-clock time at the latest entry, for commands that report the time."""
         return max(0, self.log_time_ms - self.ahead_ms)
 
     def get(self, key: bytes) -> Record | None:
@@ -207,7 +208,8 @@ class Keyspace(RecordSpace):
         return record
 
     def header(self, key: bytes) -> Record | None:
-        """Like `get`, but without a long value, whether that is in memory or not (`kv.store.headers`)."""
+        """Like `get`, but a long value is always replaced by a placeholder, cached or not
+        (`kv.store.headers`)."""
         cell = self.records.peek(self.name(key))
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
             cell = None
@@ -239,7 +241,7 @@ class Keyspace(RecordSpace):
         return b"0" if record is None else b"%d:%d" % (record[1], record[2])
 
     def write(self, key: bytes, value: bytes) -> ErrorReply | None:
-        """Set a key to a string that does not expire, or return why not."""
+        """Set a key to a string without a TTL, or return an error reply."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
         if len(value) > VALUE_BYTES_MAX:
@@ -252,7 +254,7 @@ class Keyspace(RecordSpace):
         if (
             direct is not None
             and key < FIRST_OTHER
-            # Only a collection that is overwritten has to be counted off, with its pages.
+            # Counts change only if a collection is overwritten.
             and (self._plain or (not self._prefix and not _is_collection(direct.peek(key))))
         ):
             observed = self.observed
@@ -267,7 +269,7 @@ class Keyspace(RecordSpace):
         return None
 
     def write_all(self, values: Mapping[bytes, bytes]) -> ErrorReply | None:
-        """Set several keys, or none of them and return why."""
+        """Set several keys atomically, or return an error reply."""
         spent = self.spent
         for key, value in values.items():
             if len(key) > KEY_BYTES_MAX:
@@ -283,7 +285,7 @@ class Keyspace(RecordSpace):
         return None
 
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
-        """Set the record of a key, and give back what its former value takes besides."""
+        """Set the record of a key, update the counts, and free the pages of the old value."""
         if not self._plain and not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             if cell is None:
@@ -300,9 +302,9 @@ class Keyspace(RecordSpace):
         self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
 
     def _release(self, value: Value, successor: Value | None = None) -> None:
-        """Drop the pages of a collection that is not there any more, in constant time.
+        """Delete the pages of a removed collection, in constant time.
 
-        The `successor` in its place may be the same collection with another deadline.
+        The pages are kept if `successor` is the same collection with a new expiry time.
         """
         if isinstance(value, Collection) and value.pages:
             if isinstance(successor, Collection) and successor.birth == value.birth:
@@ -311,9 +313,10 @@ class Keyspace(RecordSpace):
             self.count_pages(-value.pages)
 
     def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
-        """Set a key that expires at a deadline, or never with 0; or return why not.
+        """Set a key with an expiry time (0 for none), or return an error reply.
 
-        `former` is what `get` or `header` has found. With a deadline that has passed the key is gone at once.
+        `former` is the key's current record, from `get` or `header`. An expiry time in the past deletes the
+        key.
         """
         if self.is_due(deadline_ms):
             return None if former is None else self.remove_all({key: former})
@@ -344,13 +347,13 @@ class Keyspace(RecordSpace):
         return None
 
     def hint(self, key: bytes, deadline_ms: int) -> None:
-        """Have a look at a key when fields of it expire."""
+        """Add an expiry entry for a hash, so that its fields are checked at `deadline_ms`."""
         if deadline_ms:
             self.records.hint(make_hint(deadline_ms, self.name(key)), True)
 
     def _move_hint(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.level >= _TYPES:
-            return  # sessions and rate limits do this all the time; the hint moves when it is due
+            return  # extending a TTL is common; the old entry is moved when its time comes
         if former_ms != deadline_ms:
             if former_ms:
                 self.records.hint(make_hint(former_ms, name), False)
@@ -358,13 +361,13 @@ class Keyspace(RecordSpace):
                 self.records.hint(make_hint(deadline_ms, name), True)
 
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
-        """Set a key whose deadline, if it has one, stays; or return why not."""
+        """Set a key and keep its TTL, or return an error reply."""
         if former is None or len(former) == 3:
             return self.write(key, value)
         return self.replace(key, value, former[3], former)
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
-        """Remove keys with what `get` or `header` has found, or none of them and return why."""
+        """Delete keys atomically, given their records from `get` or `header`, or return an error reply."""
         spent = self.spent + sum(len(key) for key in former)
         if spent > CHANGE_BYTES_MAX:
             return OVER_BUDGET
@@ -374,17 +377,18 @@ class Keyspace(RecordSpace):
         return None
 
     def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
-        """Let a key have another name, with its deadline; or return why not. What had that name is gone."""
+        """Rename a key, keeping its TTL and overwriting the target, or return an error reply."""
         size = self.rewritten_bytes(record[0])
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
-            return OVER_BUDGET  # before the first of two changes
+            return OVER_BUDGET  # checked up front, because two writes follow
         refusal = self.replace(to, record[0], deadline_of(record), self.header(to))
         if refusal is None:
             self.remove(self.name(key), record, moved=True)
         return refusal
 
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
-        """Take a key away by its name. The pages of a collection that has `moved` to another key stay."""
+        """Delete a record by its storage key. A collection that has `moved` to another key keeps its
+        pages."""
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         self.observed.note(name, self.position)
@@ -400,28 +404,28 @@ class Keyspace(RecordSpace):
     # -------------------------------------------------------------- collections
 
     def spend(self, size: int) -> None:
-        """Take room in the entry for a change of `size` bytes; raises CommandFailed when there is none (rule
+        """Charge `size` bytes to the entry's write budget, or raise CommandFailed if they don't fit (rule
         S5)."""
         if self.spent + size > CHANGE_BYTES_MAX:
             raise CommandFailed(OVER_BUDGET)
         self.spent += size
 
     def rewritten_bytes(self, value: Value) -> int:
-        """Return what a value counts for in the entry when its record changes and it stays (rule S5)."""
+        """Return the budget cost of rewriting a record whose value stays the same (rule S5)."""
         size = len(value)
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
 
     def check_room(self, key: bytes, size: int) -> None:
-        """Raise Refused unless a key and `size` bytes can be written. For commands that change two keys."""
+        """Raise CommandFailed unless a key and `size` bytes can be written. For commands that write two
+        keys."""
         if len(key) > KEY_BYTES_MAX:
             raise CommandFailed(KEY_TOO_LONG)
         if self.spent + size > CHANGE_BYTES_MAX:
             raise CommandFailed(OVER_BUDGET)
 
     def collection(self, key: bytes, kind: int) -> Collection | None:
-        """Return the collection of a key to be read, or None. Raises CommandFailed when the key holds
-        something
-        else."""
+        """Return a key's collection for reading, or None. Raises CommandFailed if the key has another
+        type."""
         if not self._overdue:
             value = self.records.value(self.name(key))
             self.observed.count(value is not None)
@@ -433,9 +437,10 @@ class Keyspace(RecordSpace):
         raise CommandFailed(WRONG_TYPE)
 
     def own(self, key: bytes, kind: int, trees: int = 1) -> Collection:
-        """Return the collection of a key to be changed, or a new one.
+        """Return a key's collection for writing, creating it if necessary.
 
-        Nothing may refuse the command any more; `settle` must follow. Raises CommandFailed for a wrong key.
+        Raises CommandFailed if the key has another type or is too long. After this call the command must not
+        fail, and must call `settle`.
         """
         name = self.name(key)
         found = self.collection(key, kind)
@@ -446,8 +451,8 @@ class Keyspace(RecordSpace):
             self._set(name, Collection(kind, roots), 0)
         elif found.size > LONG_ROOT_BYTES:
             cell = self.records.cell(name)
-            if cell is not None and cell.index != self.index:  # once in an entry
-                self.spent += self.rewritten_bytes(found)  # what has no room any more is the next command
+            if cell is not None and cell.index != self.index:  # charged once per entry
+                self.spent += self.rewritten_bytes(found)  # an overrun fails the next command, not this one
         self.observed.note(name, self.position)
         page = self.own_page(name)
         assert isinstance(page, Collection)
@@ -455,7 +460,7 @@ class Keyspace(RecordSpace):
         return page
 
     def own_unseen(self, key: bytes) -> Collection:
-        """Return a collection that is there, to change what neither WATCH nor waiting commands are about."""
+        """Return an existing collection for a change that must not trigger WATCH or wake blocked clients."""
         record = self.get(key)
         assert record is not None
         page = self.records.own(self.name(key), record[1], record[2])
@@ -464,13 +469,13 @@ class Keyspace(RecordSpace):
         return page
 
     def _note_owned(self, key: bytes, collection: Collection) -> None:
-        """Note whose items the effects that follow are."""
+        """Record which collection the following item effects belong to."""
         self.effects.append(
             (self.database, key, collection if collection.kind == STREAM else collection.kind)
         )
 
     def settle(self, key: bytes, collection: Collection) -> None:
-        """End the change of a collection: an empty one goes, and its key with it."""
+        """Finish modifying a collection: delete its key if it is now empty."""
         root = collection.roots[0]
         if isinstance(root, Leaf) and not root.count:
             record = self.records.get(self.name(key))
@@ -478,14 +483,14 @@ class Keyspace(RecordSpace):
             self.remove(self.name(key), record)
 
     def drop(self, key: bytes) -> bool:
-        """Take a key away if it is there; tell whether it was."""
+        """Delete a key; tell whether it existed."""
         record = self.header(key)
         if record is not None:
             self.remove(self.name(key), record)
         return record is not None
 
     def renew(self, key: bytes, kind: int, trees: int = 1) -> Collection:
-        """Return a collection to be changed of which all items are gone, in constant time."""
+        """Empty a key's collection in constant time, and return it for writing."""
         collection = self.own(key, kind, trees)
         if collection.pages:
             self.records.drop([pages_of(self.generation, collection.birth)], collection.pages)
@@ -497,17 +502,18 @@ class Keyspace(RecordSpace):
         return collection
 
     def block(self, timeout_ms: int, otherwise: Reply, argv: list[bytes] | None = None) -> Blocked:
-        """Return the reply of a command that has found nothing and may wait."""
+        """Return the reply of a blocking command that found no data."""
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
 
     def chance(self) -> Rng:
-        """Return a generator for the command under way: the same on all replicas, if it is in the log."""
+        """Return a random generator for the running command. For a logged command it is the same on all
+        replicas."""
         return Rng(self.index, self.position, self.luck)
 
     # ---------------------------------------------------------------- databases
 
     def clear(self) -> None:
-        """Take all keys of all databases away."""
+        """Delete all keys of all databases."""
         self.records.clear()
         self.effects.append("clear")
         self.databases.clear()
@@ -515,7 +521,7 @@ class Keyspace(RecordSpace):
         self.select(self.database)
 
     def clear_database(self) -> None:
-        """Take all keys of the database away, in constant time."""
+        """Delete all keys of the selected database, in constant time."""
         self.effects.append(("clear", self.database))
         if self.databases.is_alone(self.database):
             self.clear()
@@ -528,7 +534,7 @@ class Keyspace(RecordSpace):
     # ------------------------------------------------------------------- events
 
     def choose_events(self, classes: int) -> None:
-        """Let clients hear of some classes of events from the newest entry on, and of no others."""
+        """Set the enabled classes of keyspace notifications, from the current entry on."""
         self.classes = classes
         self.events = classes if classes & (KEYSPACE | KEYEVENT) else 0
         observed, following = self.observed, bool(classes & FOLLOWED)
@@ -537,7 +543,8 @@ class Keyspace(RecordSpace):
         observed.want(observed.tracking, following)
 
     def notify(self, kind: int, event: bytes, key: bytes, database: int = -1) -> None:
-        """Publish an event of a key of the database, or of another one, if clients want to hear of it."""
+        """Publish a keyspace notification if its class is enabled. `database` defaults to the selected
+        one."""
         if self.events & kind:
             number = self.database if database < 0 else database
             messages = self.observed.messages
@@ -549,10 +556,11 @@ class Keyspace(RecordSpace):
     # -------------------------------------------------------------------- scans
 
     def slice(self, start: bytes, count: int, prefix: bytes = b"") -> tuple[list[bytes], bytes | None, int]:
-        """Return keys with a prefix from `start` on, out of the next `count`, and where to go on.
+        """Scan up to `count` records from `start`; return the live keys with a prefix, and the key to resume
+        at.
 
-        Also how many they are with those that are due. Where a slice ends differs between replicas, and so
-        does what stands behind the keys; the sum of these numbers does not.
+        The third result counts those keys including expired ones. Where a slice ends differs between
+        replicas, and so do the records after the keys, but the sum of these counts over a scan does not.
         """
         found, then = self.records.slice(self.name(start), count)
         end = end_of(self.name(prefix)) if prefix else self._end
@@ -561,11 +569,12 @@ class Keyspace(RecordSpace):
         return keys, self.key(then) if then is not None and then < end else None, len(found)
 
     def last_key(self) -> bytes | None:
-        """Return the greatest key, or None; a removed one may stand in. For reads alone."""
+        """Return the greatest key, which may be a recently deleted one, or None. Only for reads outside the
+        log."""
         last = self.store.last_key(self._end)
         return None if last is None or last < self._prefix else self.key(last)
 
     @property
     def _end(self) -> bytes:
-        """Where the names of the database's keys end."""
+        """Exclusive upper bound of the storage keys of the selected database's user keys."""
         return end_of(self._prefix) if self._prefix else NAMED

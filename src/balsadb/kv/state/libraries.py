@@ -1,7 +1,6 @@
 """The libraries of functions that FCALL runs.
 
-They are part of the replicated state, so a library is known to all nodes once one has loaded it. FLUSHALL
-leaves them.
+Libraries are replicated state, so one that is loaded through any node is known to all. FLUSHALL keeps them.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
 
 _FUNCTION_BYTES: Final = 32
-"""What a function takes besides its name and description."""
+"""Size charged for a function, excluding its name and description."""
 LIBRARIES_FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
     % (LIBRARIES_MAX, LIBRARIES_BYTES_MAX)
@@ -25,17 +24,17 @@ LIBRARIES_FULL: Final = ErrorReply(
 
 
 class Libraries:
-    """All of them. They never change: a transaction makes others, which stay or not."""
+    """An immutable set of libraries. A transaction builds a new set, which is adopted only if it commits."""
 
     def __init__(self, kept: tuple[Kept, ...] = (), read: dict[bytes, Library] | None = None) -> None:
-        """`read` are those that this process has run, by their sources. No part of the state."""
+        """`read` caches the libraries that this process has compiled, by source. It is not replicated."""
         self.kept = kept
         self._read = {one.source: read[one.source] for one in kept if one.source in read} if read else {}
         self._owners = {function.name.lower(): one for one in kept for function in one.functions}
-        """By the names of functions, whose letter case does not count."""
+        """The library of each function, by lowercase function name."""
 
     def __contains__(self, name: bytes) -> bool:
-        """Tell whether there is a library of a name."""
+        """Tell whether a library with this name exists."""
         return any(one.name == name for one in self.kept)
 
     def find(self, function: bytes) -> Program | None:
@@ -50,15 +49,16 @@ class Libraries:
         return next(found for name, found in library.functions.items() if name.lower() == function)
 
     def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
-        """Return the name of a new library, and all with it. Raises CommandFailed or LuaSyntaxError."""
+        """Compile a library; return its name and a set that includes it. Raises CommandFailed or
+        LuaSyntaxError."""
         name, _ = split_library(source)
         if not replace and name in self:
             raise CommandFailed(ErrorReply(b"ERR Library '%b' already exists" % name))
         return name, self.join([Library(source, is_legacy)], replace=True)
 
     def join(self, new: Sequence[Library], replace: bool) -> Libraries:
-        """Return all libraries and new ones, which may `replace` those of their names. Raises
-        CommandFailed."""
+        """Return a set with the `new` libraries added. Raises CommandFailed on a name conflict, unless
+        `replace` allows it, or if a limit is exceeded."""
         known = set() if replace else {one.name for one in self.kept}
         for library in new:
             if library.kept.name in known:
@@ -78,7 +78,7 @@ class Libraries:
         return Libraries(kept, {**self._read, **{library.kept.source: library for library in new}})
 
     def without(self, name: bytes) -> Libraries:
-        """Return all but one."""
+        """Return a set without the named library."""
         return Libraries(tuple(one for one in self.kept if one.name != name), self._read)
 
 

@@ -1,4 +1,4 @@
-"""Numbers that look random and follow from a seed, alike on all machines (rule S4)."""
+"""A seeded pseudorandom generator that gives the same numbers on all machines (rule S4)."""
 
 from __future__ import annotations
 
@@ -27,12 +27,11 @@ class Rng:
         return mixed ^ (mixed >> 31)
 
     def below(self, end: int) -> int:
-        """Return a number from 0 on and below `end`."""
+        """Return a number in the range [0, `end`)."""
         return self.draw() % end
 
     def some(self, end: int, count: int) -> list[int]:
-        """Return different numbers below `end`, ascending; all of them when there are no more than
-        `count`."""
+        """Return `count` distinct numbers below `end`, sorted, or all of them if there are no more."""
         if count >= end:
             return list(range(end))
         if 3 * count < end:
@@ -40,7 +39,7 @@ class Rng:
             while len(found) < count:
                 found.add(self.below(end))
             return sorted(found)
-        left = list(range(end))  # nearly all are wanted, so drawing one by one would take long
+        left = list(range(end))  # rejection sampling would be slow for so large a share
         for place in range(count):
             other = place + self.below(end - place)
             left[place], left[other] = left[other], left[place]

@@ -1,8 +1,7 @@
 """The scripts that the cluster knows by their SHA-1.
 
-They are part of the replicated state, so EVALSHA works on every node once a script was loaded or run on
-one. FLUSHALL leaves them. Those that EVAL has brought make room for others when there are too many; those
-of SCRIPT LOAD stay.
+Scripts are replicated state, so EVALSHA works on every node once a script was loaded or run on one. FLUSHALL
+keeps them. When the cache is full, scripts added by EVAL are evicted; those added by SCRIPT LOAD are not.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from balsadb.lua.script import Script
 
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
-"""Of `redis.log`: how many lines of an entry are kept, and how much of each."""
+"""Limits on `redis.log`: lines kept per entry, and bytes kept per line."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, SCRIPTS_BYTES_MAX)
@@ -26,37 +25,37 @@ _FULL: Final = ErrorReply(
 
 
 class Scripts:
-    """Sources by name, the oldest first."""
+    """The script cache: sources by SHA-1, oldest first."""
 
     def __init__(self) -> None:
         self._sources: dict[bytes, tuple[bytes, bool]] = {}
-        """By SHA-1: the source, and whether SCRIPT LOAD has brought it."""
+        """By SHA-1: the source, and whether it was added by SCRIPT LOAD."""
         self._size = 0
         self._compiled: dict[bytes, Script] = {}
-        """Those that this process has run. No part of the state."""
+        """Scripts that this process has compiled, by SHA-1. Not replicated."""
         self._read: dict[bytes, Script] = {}
-        """Those that clients have sent lately, by their text, which is found sooner than its SHA-1. No part
-        of the state."""
+        """Recently sent scripts by source text, which is faster to look up than to hash with SHA-1. Not
+        replicated."""
         self._read_size = 0
         self.steps = 0
-        """What scripts and functions have taken since a node has looked. No part of the state, either."""
+        """Steps run by scripts and functions since the node last collected this count. Not replicated."""
         self.lines: list[tuple[int, bytes]] = []
-        """Nor is what they have given to `redis.log` since then, each with its level."""
+        """(level, text) of the `redis.log` lines that the node has not collected yet. Not replicated."""
 
     def log(self, level: int, text: bytes) -> None:
-        """Keep a line for the node's event log, unless there are many."""
+        """Buffer a line for the node's event log, unless the buffer is full."""
         if len(self.lines) < LINES_MAX:
             self.lines.append((level, text[:LINE_BYTES_MAX]))
 
     def for_trial(self) -> Scripts:
-        """Return the same scripts for a command that is only tried out. What was compiled is shared."""
+        """Return a copy for a trial run of a command. Compiled scripts are shared."""
         other = Scripts()
         other._sources, other._size = self._sources.copy(), self._size
         other._compiled, other._read = self._compiled, self._read
         return other
 
     def __len__(self) -> int:
-        """Return how many there are."""
+        """Return the number of scripts."""
         return len(self._sources)
 
     def __contains__(self, sha: bytes) -> bool:
@@ -64,13 +63,13 @@ class Scripts:
         return sha in self._sources
 
     def longest(self, word: bytes) -> int:
-        """Return how many steps a script has taken at most, given by its text or SHA-1; one that has not run
-        may take all."""
+        """Return the most steps that a script, given by source or SHA-1, has taken; the limit if it has not
+        run."""
         script = self._read.get(word) or self._compiled.get(word)
         return STEPS_MAX if script is None or not script.longest else script.longest
 
     def read(self, source: bytes) -> Script:
-        """Return a script that a client has sent, ready to run. Raises LuaSyntaxError."""
+        """Return the compiled script for a source. Raises LuaSyntaxError."""
         script = self._read.get(source)
         if script is None:
             sha = sha1(source, usedforsecurity=False).hexdigest().encode()
@@ -82,16 +81,16 @@ class Scripts:
         return script
 
     def find(self, sha: bytes) -> Script | None:
-        """Return a script that is known, ready to run. Raises LuaSyntaxError."""
+        """Return the compiled script for a SHA-1, or None. Raises LuaSyntaxError."""
         if sha not in self._sources:
-            return None  # it may be compiled all the same: `for_trial`
+            return None  # a trial run may have left it in `_compiled` (`for_trial`)
         script = self._compiled.get(sha)
         if script is None:
             script = self._compiled[sha] = Script(self._sources[sha][0])
         return script
 
     def add(self, source: bytes, loaded: bool) -> Script:
-        """Take a script, which must be one. Raises LuaSyntaxError, or CommandFailed when there is no room."""
+        """Compile and cache a script. Raises LuaSyntaxError, or CommandFailed if the cache is full."""
         script = self.read(source)
         sha = script.sha
         former = self._sources.get(sha)
@@ -112,15 +111,15 @@ class Scripts:
             self._compiled.pop(oldest, None)
 
     def clear(self) -> None:
-        """Forget all."""
+        """Remove all scripts."""
         self._sources, self._compiled, self._size = {}, {}, 0
 
     def plain(self) -> tuple[tuple[bytes, bool], ...]:
-        """Return what `load` takes."""
+        """Return the scripts in the form that `load` takes."""
         return tuple(self._sources.values())
 
     def load(self, plain: tuple[tuple[bytes, bool], ...]) -> None:
-        """Be as `plain` says."""
+        """Replace all scripts with stored ones."""
         self.clear()
         for source, loaded in plain:
             self._sources[sha1(source, usedforsecurity=False).hexdigest().encode()] = source, loaded

@@ -1,9 +1,9 @@
-"""What a session notes of a command that ran: enough to know it again, and to repeat its answer (rule S2).
+"""A session's record of an executed command: enough to recognize a retry and repeat the reply (rule S2).
 
-A command is known again by a checksum of its words. That takes as long as to run it, on every node, and is
-nearly never needed before the client acknowledges the answer. So the notes of the newest entries only say
-where the command stands in its payload, and the checksum is made when it is needed. They hold none of its
-words either: to let go of those a little later, when they are in no cache any more, takes just as long.
+A retry is recognized by a checksum of the command's arguments. Computing it costs every node as much as
+running the command, and it is almost never needed before the client acknowledges the reply. So the records of
+recent entries only point into the entry's payload, and the checksum is computed on demand. They don't keep
+the arguments either: freeing those later, once they have left the CPU cache, costs just as much.
 """
 
 from __future__ import annotations
@@ -22,30 +22,31 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 ONCE_ARGUMENTS: Final = 4
-"""Words before the command itself: ONCE, id, sequence and ack."""
+"""Number of arguments before the wrapped command: ONCE, id, sequence and ack."""
 ENTRIES_MAX: Final = 16
-"""Entries that are kept for their notes, beside the newest."""
+"""Number of earlier entries whose payloads are retained for their records."""
 ENTRIES_BYTES_MAX: Final = 1024 * 1024
-"""Bytes of their payloads."""
+"""Limit on the total size of the retained payloads."""
 ENTRY_NOTES_MAX: Final = 1024
-"""Notes of one entry that need it. Others get their checksum at once."""
+"""Records per entry that may point into its payload. Further ones compute their checksum at once."""
 NOTES_MAX: Final = 2 * ENTRY_NOTES_MAX
-"""Notes of all these entries. One large entry may push all others out, and each may want its checksum."""
+"""Limit on such records in all retained entries. It bounds the checksums computed when one large entry evicts
+all others."""
 HELD_REPLY_BYTES_MAX: Final = 512
-"""A larger reply should go with its session's note, so that is not kept here."""
+"""A record with a larger reply is not tracked here, so that the reply is freed when its session drops it."""
 
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 
 
 class NotKept:
-    """Stands for a reply that was too large to be kept."""
+    """Placeholder for a reply that was too large to keep."""
 
 
 NOT_KEPT: Final = NotKept()
 
 
 class Source:
-    """An entry's payload, in which the commands that it ran once can be looked up."""
+    """An entry's payload, from which the commands wrapped in ONCE can be decoded again."""
 
     __slots__ = ("_commands", "payload")
 
@@ -54,7 +55,7 @@ class Source:
         self._commands: list[list[bytes]] | None = None
 
     def command(self, position: i64) -> list[bytes]:
-        """Return the command that stands there in a ONCE."""
+        """Return the command wrapped in the ONCE at a position."""
         commands = self._commands
         if commands is None:
             batch = decode_batch(self.payload)
@@ -63,37 +64,38 @@ class Source:
         return commands[position][ONCE_ARGUMENTS:]
 
 
-@mypyc_attr(acyclic=True)  # there may be a million, and Python would look for garbage among them
+@mypyc_attr(acyclic=True)  # or the garbage collector would traverse up to a million of them
 class CommandRecord:
-    """One command that runs once. After it ran, only `wanted` changes, and the source becomes a checksum."""
+    """One exactly-once command. After it has run, only `wanted` changes, and a checksum replaces the
+    source."""
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
 
     def __init__(self, checksum: bytes, source: Source | None = None, position: i64 = 0) -> None:
         self._checksum = checksum
-        """Of the words; empty while there is a source."""
+        """Checksum of the arguments; empty while `_source` is set."""
         self._source = source
         self._position = position
         self.reply: Reply | NotKept = None
         self.size = 0
-        """What it counts for, reply and all."""
+        """Bytes charged to the session for this record, including the reply."""
         self.wanted = True
-        """False when its session has forgotten it."""
+        """False once the session has dropped this record."""
 
     @property
     def checksum(self) -> bytes:
-        """What tells the command from another one under its number."""
+        """The checksum that distinguishes a retry from a different command with the same sequence number."""
         if self._source is None:
             return self._checksum
         return checksum_of(self._source.command(self._position))
 
     @property
     def has_source(self) -> bool:
-        """Tell whether the checksum has yet to be made."""
+        """Tell whether the checksum has not been computed yet."""
         return self._source is not None
 
     def let_go(self) -> None:
-        """Hold the checksum, and no source."""
+        """Compute the checksum and release the payload."""
         if self._source is not None:
             self._checksum = self.checksum
             self._source = None
@@ -105,19 +107,19 @@ def checksum_of(words: object) -> bytes:
 
 
 class Newest:
-    """The notes of the newest entries, which may look their commands up there."""
+    """Tracks the command records that still point into the payloads of recent entries."""
 
     def __init__(self) -> None:
         self._entries: deque[tuple[int, list[CommandRecord]]] = deque()
-        """The size of each payload, and the notes that need it."""
+        """For each retained entry, the size of its payload and the records that point into it."""
         self._bytes = 0
         self._count = 0
-        """Notes in `_entries`."""
+        """Number of records in `_entries`."""
         self._source = Source(b"")
         self._notes: list[CommandRecord] = []
 
     def enter(self, payload: bytes) -> None:
-        """Begin with an entry."""
+        """Start a new entry, and evict the oldest ones if a limit is exceeded."""
         if self._notes:
             self._entries.append((len(self._source.payload), self._notes))
             self._bytes += len(self._source.payload)
@@ -134,15 +136,15 @@ class Newest:
         self._bytes -= size
         self._count -= len(notes)
         for note in notes:
-            if note.wanted:  # or only a checkpoint may have it still, and knows the entry as long
+            if note.wanted:  # otherwise at most a checkpoint has it, which keeps the payload alive
                 note.let_go()
 
     def note(self, position: i64) -> CommandRecord:
-        """Return a note for the command at this position of the entry."""
+        """Return a record for the command at a position of the current entry."""
         return CommandRecord(b"", self._source, position)
 
     def ran(self, note: CommandRecord) -> None:
-        """Take a note whose `reply` and `size` are known."""
+        """Track a record whose `reply` and `size` are set."""
         if note.size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX:
             note.let_go()
         elif note.has_source:

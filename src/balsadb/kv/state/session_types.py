@@ -1,4 +1,4 @@
-"""A session as it stands on disk and in digests."""
+"""The form of a session on disk and in digests."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 
 
 class StoredSession(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """All of a session but its id, which is its key."""
+    """A session without its id, which is its storage key."""
 
     nonce: bytes
     ttl_ms: int
@@ -17,5 +17,5 @@ class StoredSession(msgspec.Struct, array_like=True, frozen=True, gc=False):
     heard_position: int
     floor: int
     done: list[list[Any]]
-    """Sequence number, checksum, and the reply if it was kept."""
+    """For each executed command: sequence number, checksum, and the reply if it was kept."""
     owner: bytes = b""

@@ -1,19 +1,21 @@
-"""Sessions: what makes a repeated request run once (thesis 6.3; rules S1, S2).
+"""Client sessions, which make a retried request run only once (Raft thesis 6.3; rules S1, S2).
 
-What holds at every moment, on every replica after the same entry:
+Invariants, on every replica after the same entry:
 
-    an id is made of the nonce and of where in the log it was made, so none is ever made twice a sequence
-    number runs at most once in its session: it runs only while the session lives, it is at or above the floor
-    and nothing is noted for it; what ran is noted before the next command runs, and the note stays until the
-    floor has passed it the floor is the largest `ack` seen a session belongs to the user who opened it; other
-    users don't find it (rule S2), but `default` may end it; it ends with its user, so a later user of the
-    name does not find it no user can take the room of the others, and none that of `default` a session ends
-    by CLOSE, or one ttl of log time after its last sign of life, and not earlier than one ttl after the first
-    entry of the newest term (rule S6) bytes and counts are bounded by constants and by nothing that a node
-    knows alone
+* A session id consists of the nonce and the log position that opened it, so ids are never reused.
+* A sequence number runs at most once per session: only while the session is alive, the number is at or above
+  the floor, and it has no record. The record is stored before the next command runs, and stays until the
+  floor passes it.
+* The floor is the largest `ack` seen.
+* A session belongs to the user who opened it. Other users can't see it (rule S2), but `default` may close it.
+  It ends with its user, so a later user of the same name can't see it either.
+* No user can exhaust the capacity of other users, or that of `default`.
+* A session ends by CLOSE, or one TTL of log time after its last activity, but no earlier than one TTL after
+  the first entry of the latest term (rule S6).
+* Sizes and counts are bounded by constants, never by anything local to a node.
 
-Sessions with the same ttl end in the order of their signs of life, so a queue for each ttl replaces a sorted
-index; a ttl is rounded up a little, so that there are few of them.
+Sessions with the same TTL expire in the order of their last activity, so one queue per TTL replaces a sorted
+index. TTLs are rounded up slightly to keep the number of queues small.
 """
 
 from __future__ import annotations
@@ -53,26 +55,29 @@ from balsadb.kv.state.session_types import StoredSession
 from balsadb.util.messagepack import Decoder
 
 SEQUENCE_BYTES: Final = 200
-"""What a sequence number counts for besides its reply. Part of the format level, as all limits."""
+"""Bytes charged per command record, excluding its reply. Like all limits, it is fixed by the feature
+level."""
 SMALL_REPLY_BYTES: Final = 512
-"""Smaller replies are always kept, errors above all: "done, reply not kept" is not true of a refusal."""
+"""Replies up to this size are always kept, errors above all: "done, reply not kept" would be wrong for a
+command that failed."""
 TTL_STEPS: Final = 16
-"""Steps of a ttl from one power of two to the next."""
+"""Number of distinct rounded TTLs between one power of two and the next."""
 _OK_BYTES: Final = reply_bytes(OK)
-"""Known beforehand: nearly all replies are this one."""
+"""Precomputed, because almost all replies are OK."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""Era of a session that is in no checkpoint of this process."""
+"""The `era` of a session that this process has not modified."""
 
 _KEPT_FOR_DEFAULT: Final = 4
-"""A quarter of all room is for `default` alone, so that the operator and its Clerks are never locked out."""
+"""A quarter of the capacity is reserved for `default`, so that the operator's clients are never locked
+out."""
 
 _Revision = tuple[int, int]
 """Log index, and position in the entry's batch."""
 
 
 class Session:
-    """One session. Once a checkpoint has it, it is not changed any more: a copy takes its place."""
+    """One session. It is copy-on-write: once a checkpoint holds it, changes go to a copy."""
 
     __slots__ = ("bytes", "done", "era", "floor", "heard", "heard_ms", "id", "nonce", "owner", "ttl_ms")
 
@@ -83,26 +88,26 @@ class Session:
         self.owner = owner
         """Name of the user who opened it; empty for `default`."""
         self.heard_ms = 0
-        """Log time of the last sign of life."""
+        """Log time of the last activity."""
         self.heard: _Revision = (0, 0)
-        """Where in the log that was. No two sessions share it, so it orders them."""
+        """Log position of the last activity. It is unique, so it orders the sessions."""
         self.floor = 1
-        """Smaller sequence numbers are forgotten and refused."""
+        """Sequence numbers below this are acknowledged: their records are gone, and they are rejected."""
         self.done: dict[int, CommandRecord] = {}
-        """What ran, by sequence number."""
+        """Records of executed commands, by sequence number."""
         self.bytes = 0
-        """What all of `done` counts for."""
+        """Total size charged for `done`."""
         self.era = _NEW
 
     def copy(self) -> Session:
-        """Return the same session, to be changed."""
+        """Return a mutable copy."""
         copy = Session(self.id, self.nonce, self.ttl_ms, self.owner)
         copy.heard_ms, copy.heard, copy.floor = self.heard_ms, self.heard, self.floor
         copy.done, copy.bytes = dict(self.done), self.bytes
         return copy
 
     def encode(self) -> bytes:
-        """Return the session as it stands on disk and in digests."""
+        """Return the form of the session on disk and in digests."""
         done = [
             (sequence, note.checksum)
             if isinstance(note.reply, NotKept)
@@ -116,64 +121,65 @@ class Session:
 
 
 class Share:
-    """What one user has of the room for sessions."""
+    """One user's share of the session capacity."""
 
     __slots__ = ("bytes", "ids")
 
     def __init__(self) -> None:
         self.ids: dict[bytes, None] = {}
-        """Of the user's sessions, in the order in which they came."""
+        """Ids of the user's sessions, in insertion order."""
         self.bytes = 0
-        """What their sequence numbers count for."""
+        """Total size charged for the command records of these sessions."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 def _may_grow(own: int, all: int, limit: int) -> bool:
-    """Tell whether a user who is not `default` may have more of a room of which `all` is taken.
+    """Tell whether a user other than `default`, who uses `own` of a resource, may use more. `all` is the
+    usage of everyone.
 
-    As much as is still free: one user gets a half of it, two a third each, and so on. Every user may have a
-    first session, and a first command in it.
+    A user may have as much as is still free: one user gets half, two get a third each, and so on. Every user
+    may have a first session, and a first command in it.
     """
     return own < limit - limit // _KEPT_FOR_DEFAULT - all
 
 
 def round_up(ttl_ms: int) -> int:
-    """Return the ttl that a session gets: at most one sixteenth longer, and one of few."""
+    """Round a TTL up by at most one sixteenth, to one of a few values."""
     step = 1 << max(0, ttl_ms.bit_length() - TTL_STEPS.bit_length())
     return -(-ttl_ms // step) * step
 
 
 class Sessions:
-    """All living sessions. Before an entry runs, `clock` must be told its time."""
+    """All live sessions. `clock` must be called before each entry is applied."""
 
     def __init__(self) -> None:
         self.term_ms = 0
-        """Log time of the first entry of the newest term. Part of the state."""
+        """Log time of the first entry of the latest term. Part of the replicated state."""
         self.asker = b""
-        """Name of the user whose commands run now; empty for `default`."""
+        """Name of the user whose commands are running; empty for `default`."""
         self.by_user = False
-        """True as soon as all members know shares, and sessions that end with their user
+        """True once the feature level has per-user quotas and ends sessions with their user
         (`kv.protocol.features`)."""
         self._shares: dict[bytes, Share] = {}
-        """Of the users that have sessions, without `default`."""
+        """Usage of each user that has sessions, except `default`."""
         self._now_ms = 0
         self._by_id: dict[bytes, Session] = {}
         self._by_nonce: dict[bytes, Session] = {}
         self._queues: dict[int, OrderedDict[bytes, Session]] = {}
-        """By ttl, the sessions in the order of their last signs of life."""
+        """For each TTL, its sessions in the order of their last activity."""
         self._latest: Session | None = None
-        """The session that was heard last, and so is the last of a queue already."""
+        """The most recently active session, which is already at the end of its queue."""
         self._quiet_until_ms = _NEVER
-        """No session ends before this; signs of life and new terms only move the ends on."""
+        """Lower bound of the next session expiry. Activity and new terms only postpone expiry."""
         self.bytes = 0
-        """What the sequence numbers of all sessions count for."""
+        """Total size charged for the command records of all sessions."""
         self.newest = Newest()
-        """Gives the notes of commands."""
+        """Creates the command records, and defers their checksums."""
         self._changes: dict[bytes, Session | None] = {}
         self.changed_bytes = 0
-        """What changed since the newest checkpoint, in bytes, about."""
+        """Approximate size of the changes since the last checkpoint."""
         self._era = _NEW + 1
 
     def __len__(self) -> int:
@@ -182,7 +188,7 @@ class Sessions:
     # ------------------------------------------------------------------- time
 
     def clock(self, now_ms: int, new_term: bool) -> None:
-        """Let it be `now_ms` by log time; with `new_term` an entry is the first of its term."""
+        """Set log time. `new_term` says that the entry is the first of its term."""
         self._now_ms = now_ms
         if new_term:
             self.term_ms = now_ms
@@ -191,12 +197,12 @@ class Sessions:
         return max(session.heard_ms, self.term_ms) + session.ttl_ms  # rule S6
 
     def next_deadline_ms(self) -> int | None:
-        """Return when the next session ends, should nothing be heard of it; None without sessions."""
+        """Return when the next session expires if it stays idle; None if there are no sessions."""
         ends = [self._end_ms(next(iter(queue.values()))) for queue in self._queues.values()]
         return min(ends, default=None)
 
     def expire(self, index: int, now_ms: int, limit: int) -> int:
-        """End up to `limit` sessions whose time is over; return how many."""
+        """Remove up to `limit` expired sessions; return how many."""
         if now_ms < self._quiet_until_ms:
             return 0
         heads = [self._head(queue) for queue in self._queues.values()]
@@ -229,13 +235,13 @@ class Sessions:
             self._hear(session, revision)
             return session.id
         if session is not None:
-            self._remove(session)  # it is due and not removed yet
+            self._remove(session)  # expired, but not removed yet
         if len(self._by_id) >= SESSIONS_MAX:
             return SESSION_TABLE_FULL
         own = self._shares.get(self.asker) if self.by_user else None
         if own is not None and not _may_grow(len(own.ids), len(self._by_id), SESSIONS_MAX):
             return USER_SESSIONS_FULL
-        # With the position: two sessions that one batch opens must not share an id either.
+        # The id includes the position, so that two sessions opened by one batch differ too.
         session = Session(b"%b-%d-%d" % (nonce, *revision), nonce, round_up(ttl_ms), self.asker)
         session.heard_ms, session.heard = self._now_ms, revision
         self._put(session)
@@ -245,7 +251,7 @@ class Sessions:
         return session.id
 
     def keep_alive(self, id: bytes, revision: _Revision) -> ErrorReply | None:
-        """Note a sign of life, or return why not."""
+        """Refresh a session, or return an error reply."""
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
@@ -253,7 +259,7 @@ class Sessions:
         return None
 
     def close(self, id: bytes) -> ErrorReply | None:
-        """End a session, or return why it lives on; nothing when there is none."""
+        """Close a session, or return an error reply if the caller may not. An unknown id is not an error."""
         session = self._by_id.get(id)
         if session is not None and (session.owner == self.asker or (self.by_user and not self.asker)):
             self._remove(session)
@@ -262,21 +268,22 @@ class Sessions:
         return None
 
     def follow_users(self, births: dict[bytes, int]) -> None:
-        """Let sessions end with their users from now on; until then they belong to any user of the name.
+        """End sessions with their users from now on. Until now a session belonged to any user of the same
+        name.
 
-        `births` says of all users at which entry they were made.
+        `births` maps each user's name to the log index at which the user was created.
         """
         self.by_user = True
         for owner in list(self._shares):
             self.end_former(owner, births.get(owner, _NEVER))
 
     def end_former(self, owner: bytes, born: int) -> None:
-        """End the sessions of former users of a name, when an entry has made a new one."""
+        """End the sessions that earlier users of a name opened up to log index `born`."""
         share = self._shares.get(owner)
         if share is None or not self.by_user:
             return
         for id in list(share.ids):
-            if int(id.rsplit(b"-", 2)[1]) <= born:  # where in the log it was opened
+            if int(id.rsplit(b"-", 2)[1]) <= born:  # the log index at which it was opened
                 self._remove(self._by_id[id])
 
     def describe(self, id: bytes) -> Reply:
@@ -298,9 +305,9 @@ class Sessions:
     def attempt(
         self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision
     ) -> tuple[Session | None, Reply]:
-        """Return the session in which a command is to run now, or None and what to answer (rule S2).
+        """Return the session if the command should run now, or else None and the reply to send (rule S2).
 
-        When it has run, `keep` must follow, before anything else runs.
+        After the command has run, `keep` must be called before anything else runs.
         """
         session = self._living(id)
         if session is None:
@@ -314,7 +321,7 @@ class Sessions:
             return None, SEQUENCE_BEYOND
         noted = session.done.get(sequence)
         if noted is not None:
-            noted.let_go()  # it may be asked for by thousands, and may be of a large command
+            noted.let_go()  # compute once: a large command may be retried thousands of times
             if noted.checksum != note.checksum:
                 return None, SEQUENCE_REUSED
             reply = noted.reply
@@ -322,13 +329,13 @@ class Sessions:
         if self.bytes >= SESSIONS_BYTES_MAX:
             return None, SESSIONS_TOO_LARGE
         own = self._shares.get(session.owner) if self.by_user else None
-        # By the bound for replies, so that there is always room for those of others.
+        # The quota is a share of the limit for replies, so that other users' replies always fit.
         if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, REPLIES_BYTES_MAX):
             return None, USER_SESSIONS_TOO_LARGE
         return session, None
 
     def keep(self, session: Session, sequence: int, note: CommandRecord, reply: Reply) -> int:
-        """Note that a command ran, with its reply as far as there is room for it; return the bytes."""
+        """Record an executed command, with its reply if that fits; return the bytes charged."""
         size = _OK_BYTES if reply is OK else reply_bytes(reply)
         note.reply = reply
         full = session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX
@@ -352,7 +359,7 @@ class Sessions:
         return session
 
     def _hear(self, session: Session, revision: _Revision) -> Session:
-        """Note a sign of life; return the session as it may be changed."""
+        """Refresh a session, and return it or a copy that may be modified."""
         if session.era != self._era:
             session = session.copy()
             self._put(session)
@@ -377,7 +384,7 @@ class Sessions:
         session.floor = floor
 
     def _weigh(self, session: Session, change: int) -> None:
-        """Note that a session takes more or less than it did."""
+        """Add a change in a session's size to the total and to its user's share."""
         self.bytes += change
         if session.owner:
             self._shares[session.owner].bytes += change
@@ -412,13 +419,13 @@ class Sessions:
 
     @property
     def changed(self) -> int:
-        """Number of sessions changed since the newest checkpoint."""
+        """Number of sessions changed since the last checkpoint."""
         return len(self._changes)
 
     def freeze(self) -> dict[bytes, Session | None]:
         """Return the sessions changed since the checkpoint before, None for those that ended.
 
-        They are not changed any more: a change makes a copy.
+        The returned sessions are immutable from now on: a later change makes a copy.
         """
         changes, self._changes, self.changed_bytes = self._changes, {}, 0
         self._era += 1
@@ -430,7 +437,7 @@ class Sessions:
     ) -> Sessions:
         """Return stored sessions. Raises LocalFault when they can't be read.
 
-        100,000 of them take half a second, so while others wait this is done in a worker thread.
+        Loading 100,000 sessions takes half a second, so a running node does it in a worker thread.
         """
         loaded = cls()
         loaded._now_ms, loaded.term_ms, loaded.by_user = now_ms, term_ms, by_user
@@ -452,7 +459,7 @@ _DECODER: Final = Decoder(StoredSession)
 
 
 def decode_session(id: bytes, data: bytes) -> Session:
-    """Return the session of `Session.encode`. Raises LocalFault for anything else."""
+    """Decode a stored session. Raises LocalFault if it is corrupt."""
     try:
         stored = _DECODER.decode(data)
         session = Session(id, stored.nonce, stored.ttl_ms, stored.owner)

@@ -1,6 +1,6 @@
-"""What this node's clients want to know of the entries that it applies. No part of the state.
+"""Node-local side effects of applying entries: changed keys, messages, statistics. Not replicated.
 
-A transaction collects for itself, and what it has collected counts if and only if it commits.
+A transaction collects its own side effects, which take effect only if it commits.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.faults import Fault
 
 UNOWNED: Final = -1
-"""Position of a change that no command has made: the key has expired."""
+"""Pseudo position of a change that no command made, because the key expired."""
 
 Changes: TypeAlias = dict[bytes, tuple[int, int]]
-"""By the name of a record: positions of the first and the last command of the entry that changed it."""
+"""By storage key: the positions of the first and last command of the entry that changed the record."""
 
 
 SLOW_MAX: Final = 64
-"""Slow commands that are noted until they are taken; past it none."""
+"""Limit on slow commands buffered until the node collects them. Further ones are dropped."""
 
 
 class Stopwatch:
-    """Finds commands that take long to run, for the log of slow ones.
+    """Times commands for the slow log.
 
-    Its clock comes from outside and counts nanoseconds. What it finds differs from node to node.
+    The clock is injected and counts nanoseconds. The results differ from node to node.
     """
 
     __slots__ = ("clock", "last", "limit_ns", "of_all_nodes", "slow")
@@ -33,35 +33,35 @@ class Stopwatch:
     def __init__(self, clock: Callable[[], int], limit_ns: int) -> None:
         self.clock = clock
         self.last = 0
-        """When the newest command ended."""
+        """When the last command ended."""
         self.limit_ns = limit_ns
-        """Commands that take as long are noted."""
+        """Commands that take at least this long are recorded."""
         self.of_all_nodes = False
-        """Whether commands that came to other nodes are timed, too."""
+        """Whether commands received by other nodes are timed too."""
         self.slow: list[tuple[list[bytes], int]] = []
-        """Each with its time."""
+        """The slow commands, each with its duration in nanoseconds."""
 
     def begin(self) -> None:
         """Start the clock for the first one of several commands."""
         self.last = self.clock()
 
     def lap(self, argv: list[bytes]) -> None:
-        """Take the time of a command that has just run, and start the clock for the next one.
+        """Time the command that has just run, and restart the clock for the next one.
 
-        Loops that every command passes do this themselves, without a call.
+        Hot loops inline this method to save the call.
         """
         before, self.last = self.last, self.clock()
         if self.last - before >= self.limit_ns:
             self.note(argv, self.last - before)
 
     def note(self, argv: list[bytes], took_ns: int) -> None:
-        """Note a command that took long."""
+        """Record a slow command."""
         if len(self.slow) < SLOW_MAX:
             self.slow.append((argv, took_ns))
 
 
 class SideEffects:
-    """Collected while entries are applied, and taken by the replica."""
+    """Side effects that are collected while entries are applied, and then consumed by the replica."""
 
     __slots__ = (
         "awaited",
@@ -82,32 +82,33 @@ class SideEffects:
 
     def __init__(self) -> None:
         self.awaited: dict[bytes, Any] = {}
-        """Names of the records for which clients wait."""
+        """Storage keys on which clients are blocked."""
         self.tracking = False
-        """True while clients of this node track keys."""
+        """True while any client of this node uses CLIENT TRACKING."""
         self.following = False
-        """True while the cluster keeps changes for clients that follow them (`kv.state.change_feed`)."""
+        """True while the change feed is enabled (`kv.state.change_feed`)."""
         self.every = False
-        """True while the changes of all keys are noted."""
+        """True while changes to all keys are recorded, not only those to `awaited` keys."""
         self.changes: Changes = {}
-        """What has happened to the keys of which clients want to hear, in the order of the first changes."""
+        """The recorded key changes, in the order of each key's first change."""
         self.reads: list[tuple[int, bytes]] = []
         """Keys that scripts have read while `tracking`, each with the position of the script's command."""
         self.database_replaced = False
-        """True when a whole database was emptied or exchanged: no name need mean the same key as before."""
+        """True if a database was flushed or swapped, so that a storage key may now mean a different user
+        key."""
         self.messages: list[Publication] = []
-        """What was published."""
+        """Published messages, including keyspace notifications."""
         self.failed_reads: list[Fault] = []
         """Reads that have raised an exception."""
         self.reading = True
-        """False while a key is looked up for another reason than a client's read."""
+        """False during lookups that must not count as keyspace hits or misses."""
         self.hits = self.misses = self.expired = 0
-        """Since the start: keys that reads have found and not found, and keys that have expired."""
+        """Totals since the node started: keyspace hits, keyspace misses, and expired keys."""
         self.stopwatch: Stopwatch | None = None
-        """Times the commands; None: their time does not matter. A transaction has no own one."""
+        """Times the commands; None if they are not timed, and in a transaction's own collector."""
 
     def follow(self, outer: SideEffects) -> None:
-        """Collect for a transaction what another one would."""
+        """Configure a transaction's collector to record the same things as `outer`."""
         self.awaited = outer.awaited
         self.want(outer.tracking, outer.following)
 
@@ -119,17 +120,17 @@ class SideEffects:
             self.reads, self.messages = [], []
 
     def want(self, tracking: bool, following: bool) -> None:
-        """Say what clients want to hear from now on."""
+        """Enable or disable recording for client tracking and for the change feed."""
         self.tracking, self.following, self.every = tracking, following, tracking or following
 
     def note(self, name: bytes, position: int) -> None:
-        """Note that a command has changed a record, or taken it away."""
+        """Record that a command changed or deleted a record, if any client is interested."""
         if self.every or (len(self.awaited) > 0 and name in self.awaited):
             first = self.changes.get(name)
             self.changes[name] = (position if first is None else first[0]), position
 
     def count(self, found: bool) -> None:
-        """Count a look at a key, if a read takes it."""
+        """Count a keyspace hit or miss, if the lookup is a client's read."""
         if not self.reading:
             return
         if found:
@@ -138,12 +139,12 @@ class SideEffects:
             self.misses += 1
 
     def disown(self) -> None:
-        """Let what was noted so far be no command's work."""
+        """Attribute the changes recorded so far to no command."""
         for name in self.changes:
             self.changes[name] = UNOWNED, UNOWNED
 
     def take(self, inner: SideEffects) -> None:
-        """Take what a transaction has collected that was committed."""
+        """Merge the side effects of a committed transaction."""
         if len(inner.changes) > 0:
             for name, (first, last) in inner.changes.items():
                 self.changes[name] = self.changes.get(name, (first, last))[0], last

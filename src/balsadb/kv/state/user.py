@@ -1,8 +1,7 @@
-"""One user, and what commands may ask about users.
+"""An ACL user, and the interfaces through which commands query users.
 
-`kv.apply.acl` knows the table of all commands, and those know the keyspace. So keyspace and commands know
-users
-only by the protocols here. No call is slower for that: `kv.apply.acl` is not compiled.
+`kv.apply.acl` depends on the command table, which depends on the keyspace. To avoid an import cycle, the
+keyspace and commands use only the protocols here. That costs nothing, because `kv.apply.acl` is not compiled.
 """
 
 from __future__ import annotations
@@ -16,22 +15,22 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
-    """One user, as it stands in the state."""
+    """An ACL user as stored in the replicated state."""
 
     name: bytes
     born: int
-    """Log index of the entry that made it."""
+    """Log index of the entry that created the user."""
     on: bool = False
     nopass: bool = False
-    """True when any password is right."""
+    """True if any password is accepted."""
     passwords: tuple[bytes, ...] = ()
     """Salted hashes, `scrypt:<salt>:<hash>`."""
     rules: tuple[bytes, ...] = ()
-    """Commands given and taken, in their order, such as `+@read` and `-get`; `+@all` only as the first."""
+    """Command rules in order, such as `+@read` and `-get`. `+@all` can only be the first."""
     patterns: tuple[bytes, ...] = ()
-    """Of keys: `~app:*`, `%R~x` to read, `%W~x` to write."""
+    """Key patterns: `~app:*`, `%R~x` to read, `%W~x` to write."""
     channels: tuple[bytes, ...] = ()
-    """Patterns of channels. Only what `default` may do as well begins with all of them, `*`."""
+    """Channel patterns. Only a user with the permissions of `default` starts with all channels, `*`."""
 
     @property
     def commands(self) -> bytes:
@@ -41,17 +40,17 @@ class User(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AccountView(Protocol):
-    """A user with its rights: a `kv.apply.acl.Account`."""
+    """A user with its permissions: a `kv.apply.acl.Account`."""
 
     user: User
 
     @property
     def reads_all_keys(self) -> bool:
-        """Tell whether the user may read whatever key there is."""
+        """Tell whether the user may read every key."""
         ...
 
     def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return why the user may not run a command, or None."""
+        """Return the error reply if the user may not run a command, or None."""
         ...
 
 

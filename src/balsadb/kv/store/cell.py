@@ -1,9 +1,9 @@
-"""Where memory holds the record of a key.
+"""The mutable in-memory form of a record.
 
-Keys in use are set again and again. If each time a new record took the place of the former one, the processor
-would wait for memory time and again: to find that place, to find it once more among the changes for the next
-checkpoint, and to let go of what was there. So only the first change since a checkpoint makes a new cell, and
-the next ones overwrite that: it takes less than half of the time.
+Hot keys are overwritten again and again. Replacing the record each time would cost several CPU cache misses:
+to update the cache's dict, to update the write buffer's dict, and to free the old record. So only the first
+write to a key after a checkpoint allocates a cell, and later writes overwrite it in place, which takes less
+than half the time.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 
-@mypyc_attr(acyclic=True)  # or Python would look for garbage among millions of them
+@mypyc_attr(acyclic=True)  # or the garbage collector would traverse millions of them
 class Cell:
-    """A record that is overwritten in place, so only a store may hold it."""
+    """A record that is overwritten in place, so only a store may keep a reference to it."""
 
     __slots__ = ("deadline_ms", "epoch", "index", "position", "value")
 
@@ -29,14 +29,15 @@ class Cell:
         self.index = index
         self.position = position
         self.deadline_ms = deadline_ms
-        """0 for a key that does not expire."""
+        """Expiry time; 0 for a key that does not expire."""
         self.epoch = epoch
-        """Of which checkpoint it is, counted by the store; 0 when it was read from the base. Of an earlier
-        one than the next it must never change: a frozen checkpoint holds it, or it is on disk already. Only
-        its page goes on into a new cell, and leaves here what the checkpoint needs (`Page.seal`)."""
+        """Number of the checkpoint that will write this cell; 0 if it was read from disk. A cell of an
+        earlier epoch is immutable, because a frozen checkpoint holds it or it is already on disk. The one
+        exception: a page moves on to a new cell and leaves its encoded form here for the checkpoint
+        (`Page.seal`)."""
 
     def record(self) -> Record:
-        """Return what is here now."""
+        """Return an immutable copy of the cell's fields."""
         if self.deadline_ms:
             return self.value, self.index, self.position, self.deadline_ms
         return self.value, self.index, self.position

@@ -1,7 +1,7 @@
-"""How many keys of which type there are, and what they take: counted on demand, by a look at every record.
+"""Counts keys, elements and bytes by database and type, on demand, with a full scan.
 
-Nothing keeps the numbers of elements and bytes. That would take a look at the former value for each SET,
-which database 0 does without while it has only strings.
+Element and byte counts are not maintained incrementally. That would make every SET read the old value, which
+database 0 avoids as long as it holds only strings.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ class Share(msgspec.Struct):
     keys: int = 0
     elements: int = 0
     bytes: int = 0
-    """Of keys and values, as they are written to the disk."""
+    """Size of the keys and values as encoded on disk."""
 
 
 def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -> list[Share]:
-    """Count all records, given in the order of their names."""
+    """Count all records, which must come in storage key order."""
     found: dict[tuple[int, str], Share] = {}
-    owners: dict[int, Share] = {}  # of collections with pages, which come behind all keys of their generation
+    owners: dict[int, Share] = {}  # by collection id; pages sort after all keys of their generation
     for name, (value, *_) in records:
         generation = generation_of(name)
         database = databases.find(generation)
         if database is None:
-            continue  # dropped, and not deleted from the disk yet
+            continue  # flushed, but not yet deleted from disk
         size = len(value if isinstance(value, bytes) else value.encode())
         if name >= NAMED and not name.startswith(key_prefix(generation)):
             owners[birth_of(name)].bytes += size

@@ -1,4 +1,4 @@
-"""The keys that changed between two checkpoints, in their order, for scans."""
+"""A sorted view of the keys that changed between two checkpoints, for scans."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 from balsadb.kv.store.cell import Cell
 
 INSERTED_KEYS_MAX: Final = 64
-"""This many new keys are inserted one by one; to sort them in compares all old ones, too."""
+"""Up to this many new keys are inserted one by one, because a sort also compares all the old keys."""
 
 
 class Layer:
-    """Changes of one checkpoint. Their keys are sorted when a scan needs them, and each key only once."""
+    """The changes of one checkpoint. Keys are sorted lazily, when a scan needs them, and each only once."""
 
     __slots__ = ("_sorted", "changes")
 
     def __init__(self, changes: dict[bytes, Cell | None]) -> None:
         self.changes = changes
-        """None stands for a key that was removed, so keys are only added here."""
+        """None is a tombstone, so keys are never removed from this dict."""
         self._sorted: list[bytes] = []
 
     def keys(self) -> list[bytes]:
-        """Return all keys in their order."""
+        """Return all changed keys, sorted."""
         new = len(self.changes) - len(self._sorted)
         if new > INSERTED_KEYS_MAX:
             self._sorted += islice(reversed(self.changes), new)
@@ -36,9 +36,9 @@ class Layer:
     def lay_over(
         self, found: dict[bytes, int], start: bytes, end: bytes | None, count: int, newer: list[Layer]
     ) -> None:
-        """Change keys with their deadlines as this layer does, from `start` to before `end`.
+        """Apply this layer's changes in the range [`start`, `end`) to `found`, a map of keys to expiry times.
 
-        It stops behind `count` keys that are still there: a slice of this many ends there at the latest.
+        Stops after `count` live keys, because a slice of that size cannot extend further.
         """
         keys = self.keys()
         for at in range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)):

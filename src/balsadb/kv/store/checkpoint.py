@@ -1,14 +1,14 @@
-"""Checkpoints: the state machine's changes between two moments of the log, on their way to the disk.
+"""Checkpoints: the state machine's changes between two log indexes, ready to be written to disk.
 
-A checkpoint holds every key that changed since the checkpoint before it, and the bookkeeping as of its own
-index. It is written as one batch, so what is on disk is always the state right after some entry, whole (rule
-C1): an entry is never half there, and is never applied twice.
+A checkpoint holds every key that changed since the previous checkpoint, and the metadata as of its own index.
+It is written as one atomic batch, so the disk always holds the complete state right after some entry (rule
+C1): an entry is never partly stored, and never applied twice.
 
-A checkpoint is built in slices, so that clients don't wait for the sorting of thousands of keys:
+A checkpoint is built in short steps, so that clients don't wait while thousands of keys are sorted:
 
-    count     how many of the keys that were set blindly had been there before
-    sort      deal the keys out between some of them, and sort one part after the other
-    encode    keys and records into the batch, and the hints at when keys are due in the same way
+    count     find out how many of the blindly written keys already existed on disk
+    sort      partition the keys at sampled boundaries, and sort one partition at a time
+    encode    add keys and records to the batch, then the entries of the expiry index
 """
 
 from __future__ import annotations
@@ -26,87 +26,87 @@ from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import Record, encode_record
 
 SLICE_KEYS: Final = 256
-"""Keys that one slice of the work handles: well below a millisecond."""
+"""Keys processed in one step of background work, which then takes well under a millisecond."""
 PASSED_KEYS: Final = 16 * SLICE_KEYS
-"""The same where most keys are only passed by."""
+"""Keys per step while sampling partition boundaries, where most keys are skipped."""
 
 SLICE_SESSION_BYTES: Final = 16 * 1024
-"""The same for sessions, in bytes, because each of them may have a window full of replies."""
+"""Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
 
 
 class Encodable(Protocol):
-    """A session, as far as a checkpoint knows it."""
+    """The part of a session's interface that a checkpoint needs."""
 
     def encode(self) -> bytes:
-        """Return it as it is stored."""
+        """Return the session's on-disk form."""
 
 
 class Batch(Protocol):
-    """One atomic write that is being put together.
+    """An atomic write batch under construction.
 
-    Records come first, then bookkeeping, sessions and hints; each kind in ascending order.
+    Records come first, then metadata, sessions and expiry entries; each kind in ascending order.
     """
 
     def put(self, key: bytes, record: bytes) -> None:
         """Set a key to an encoded record."""
 
     def remove(self, key: bytes) -> None:
-        """Take a key away, present or not."""
+        """Delete a key if it exists."""
 
     def hint(self, hint: bytes, present: bool) -> None:
-        """Set a hint at when a key is due, or take it away, present or not."""
+        """Add an entry to the expiry index, or delete it if it exists."""
 
     def clear(self) -> None:
-        """Take all keys and hints away that are there, without a look at them. Comes first."""
+        """Delete all keys and expiry entries without reading them. Must be called first."""
 
     def put_session(self, id: bytes, data: bytes) -> None:
         """Set a session."""
 
     def remove_session(self, id: bytes) -> None:
-        """Take a session away, present or not."""
+        """Delete a session if it exists."""
 
     def bookkeeping(self, data: bytes) -> None:
-        """Replace the bookkeeping."""
+        """Replace the encoded `StateMetadata`."""
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Take ranges of names away once everything else is written. Comes last."""
+        """Delete ranges of storage keys after everything else is written. Must be called last."""
 
 
 class Backend(Protocol):
-    """What checkpoints are written to: the keys as of the newest written checkpoint. Raises LocalFault when
-    it fails."""
+    """The on-disk store: all records as of the last written checkpoint. Methods raise LocalFault on
+    failure."""
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
-        """Return the records of keys, in their order. May be called from a worker thread."""
+        """Return the record of each key, or None. May be called from a worker thread."""
 
     def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of the keys are there."""
+        """Return how many of the keys exist."""
 
     def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in the order of their keys' bytes."""
+        """Yield all records in key order."""
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return keys from `start` on, in their order, each with its deadline or 0, and where to go on.
+        """Return sorted keys from `start` on, each with its expiry time or 0, and the key to resume at.
 
-        At most `count` keys, and fewer when their values are large; None when there are no more.
-        Patches are among them. May be called from a worker thread.
+        Returns at most `count` keys, fewer if their values are large. The resume key is None at the end. The
+        keys of patches are included. May be called from a worker thread.
         """
 
     def last_key(self, end: bytes) -> bytes | None:
         """Return the greatest key before `end`, or None."""
 
     def hints(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` hints from `start` on, in their order. May be called from a worker thread."""
+        """Return up to `count` sorted expiry entries from `start` on. May be called from a worker thread."""
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all sessions, encoded, by their ids."""
 
 
 class Checkpoint:
-    """Everything that changed since the checkpoint before, frozen."""
+    """An immutable set of all changes since the previous checkpoint."""
 
     __slots__ = (
         "blind",
@@ -134,27 +134,27 @@ class Checkpoint:
         dropped: list[Range] | None = None,
     ) -> None:
         self.bookkeeping = bookkeeping
-        """As of the checkpoint's index. Its number of keys is certain once `blind` is empty."""
+        """Metadata as of the checkpoint's index. Its key count is exact once `blind` is empty."""
         self.changes = changes
-        """The new record of every changed key; None for one that was removed. Never changed any more."""
+        """The new record of every changed key; None for a deleted key. Immutable."""
         self.layer = Layer(changes)
-        """The same for scans."""
+        """Sorted view of `changes`, for scans."""
         self.blind = blind
-        """Keys that were set and counted as new without a look whether they were there."""
+        """Blind writes: keys that were counted as new without checking whether they existed on disk."""
         self.size = size
-        """Bytes of keys and values that were written. An overwritten value counts, too, until it is built."""
+        """Bytes of keys and values written. Includes overwritten values until `build` recomputes it."""
         self.held_bytes = 0
-        """Memory of its pages beyond `size`, until it is written."""
+        """Memory that the checkpoint's pages pin until it is written, beyond `size`."""
         self.hints = hints or {}
-        """Hints that were set (True) and dropped (False)."""
+        """Expiry entries that were added (True) or deleted (False)."""
         self.cleared = cleared
-        """True when all keys and hints were taken away before the changes (rule S5)."""
+        """True if all keys and expiry entries were deleted before `changes` were made (rule S5)."""
         self.unmarked = unmarked
-        """True when `ExistenceFilter` may not know the keys yet."""
+        """True if some of the keys may not have been added to the `ExistenceFilter` yet."""
         self.dropped = dropped or []
-        """Names that were dropped (`CachedStore.drop`): the checkpoint deletes them as ranges."""
+        """Ranges of storage keys to delete (`CachedStore.drop`)."""
         self.sessions: Mapping[bytes, Encodable | None] = {}
-        """The sessions that changed; None for one that ended. Never changed any more either."""
+        """The sessions that changed; None for one that ended. Immutable."""
 
     @property
     def index(self) -> int:
@@ -162,7 +162,8 @@ class Checkpoint:
         return self.bookkeeping.index
 
     def build(self, batch: Batch) -> Iterator[None]:
-        """Fill a batch, slice by slice, once; all keys must be counted before (`CachedStore.count`)."""
+        """Fill a batch, yielding after each step. Call it once, after all blind writes are counted
+        (`CachedStore.count`)."""
         if self.cleared:
             batch.clear()
         changes = self.changes
@@ -222,10 +223,11 @@ def _put(batch: Batch, name: bytes, cell: Cell) -> None:
 
 
 def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:
-    """Yield names in their order, a slice at a time or less.
+    """Yield storage keys in sorted order, at most `SLICE_KEYS` at a time.
 
-    First they are dealt out between some of them, in slices that yield nothing; then each part is sorted when
-    its turn comes. To sort all at once, to merge what is sorted, or only to look at all takes milliseconds.
+    The keys are first partitioned at sampled boundaries, in steps that yield an empty list. Then each
+    partition is sorted when it is needed. A single sort, a merge of sorted runs, or even one pass over all
+    keys would block the event loop for milliseconds.
     """
     bounds: list[bytes] = []
     rest = iter(names)
@@ -233,7 +235,7 @@ def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:
         bounds += some
         yield []
     bounds.sort()
-    # Dicts, because the collector of garbage looks at all that a list holds, and for that at each key.
+    # Dicts, not lists: the garbage collector would visit every key in a list, but skips a dict of bytes.
     parts: list[dict[bytes, None]] = [{} for _ in range(len(bounds) + 1)]
     left = SLICE_KEYS
     for name in names:

@@ -1,6 +1,6 @@
-"""The records of one database at one place in the log: their names, what is due, and pages.
+"""The records of one database at one log position: storage keys, log time, and pages.
 
-That is all that the trees of a collection need. Commands get more: `kv.state.keyspace`.
+This is all that a collection's B+-trees need. Commands use the subclass in `kv.state.keyspace`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RecordSpace:
-    """The records of the database that is selected."""
+    """The records of the selected database."""
 
     __slots__ = (
         "_direct",
@@ -43,113 +43,113 @@ class RecordSpace:
 
     def __init__(self, records: Records) -> None:
         self.records = records
-        """Where the keys are; commands go through the methods here."""
+        """The underlying store. Commands use the methods of this class instead of calling it directly."""
         self._direct = records if isinstance(records, CachedStore) else None
-        """The same where no transaction is between."""
+        """`records` if it is the node's store itself; None inside a transaction."""
         self.effects: list[object] = []
-        """The changes of the entry under way, for its checksum (`kv.state.checksum`)."""
+        """Changes made by the entry being applied, for its checksum (`kv.state.checksum`)."""
         self.databases = Databases()
         self.select(0)
         self._overdue = False
         self.log_time_ms = 0
-        """Log time: what is due by it is absent, removed or not (rule S6)."""
+        """Log time. A key that has expired by this time is treated as absent, even if it is not deleted yet
+        (rule S6)."""
         self.now_ms = 0
-        """What TTL subtracts: log time, as a read has brought it if that is later (rule S6)."""
+        """The time from which TTL is computed: log time, or the later time that a read carries (rule S6)."""
         self.index: i64 = 0
-        """Log index of the entry under way."""
+        """Log index of the entry being applied."""
         self.position: i64 = 0
-        """Position of the running command in its batch. For a read: no record has a later one."""
+        """Position of the running command in its batch. For a read, no record has a later position."""
         self.level = 0
-        """What all members know, as far as they have agreed on it (`kv.protocol.features`)."""
+        """The cluster's agreed feature level (`kv.protocol.features`)."""
         self.looked = 0
-        """Items that commands have looked at, and that count towards a script's limits at every level."""
+        """Items read by commands that count towards a script's limits at every feature level."""
         self.tree_looked = 0
-        """Those that count from `features.ROBUST` on, mostly in trees, however they lie in pages."""
+        """Items read that count from `features.ROBUST` on. Mostly tree items; independent of page layout."""
         self.legacy_looked = 0
-        """Those that count before that level, and pages."""
+        """Items and pages read that count only below `features.ROBUST`."""
 
     def select(self, database: int) -> None:
-        """Let commands work on a database from now on."""
+        """Select the database that commands work on."""
         self.database = database
-        """Its number."""
+        """Number of the selected database."""
         self.generation = self.databases.generations[database]
-        """What the names of its records begin with (`kv.store.key_encoding`)."""
+        """The selected database's generation, which prefixes its storage keys (`kv.store.key_encoding`)."""
         self._prefix = key_prefix(self.generation) if self.generation else b""
         self._see_counts()
 
     def _see_counts(self) -> None:
-        # Whether a key may be set without a look at what it is: nothing but the number of all records
-        # knows of it.
+        # SET may overwrite without reading if no per-type or per-database count depends on the old value.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
 
     @property
     def is_plain(self) -> bool:
-        """Tell whether a key of the database may be set without a look at what it is."""
+        """Tell whether SET may overwrite a key of this database without reading its old value."""
         return self._plain
 
     def name(self, key: bytes) -> bytes:
-        """Return under which name the record of a key stands."""
+        """Return the storage key of a user key."""
         return self._prefix + key if self.generation else quoted(key)
 
     def key(self, name: bytes) -> bytes:
-        """Return the key whose record has a name."""
+        """Return the user key of a storage key."""
         return name[len(self._prefix) :] if self._prefix else unquoted(name)
 
     def pass_time(self, log_time_ms: int, overdue: bool) -> None:
-        """Let log time be what it is now. `overdue`: there may be keys that are due and not removed yet.
+        """Set log time. `overdue` says that there may be expired keys that are not deleted yet.
 
-        Only then every look at a key has to check its deadline. Nearly always an entry removes all keys that
-        are due.
+        Only in that case must every lookup check the key's expiry time. It is rare, because an entry almost
+        always deletes all expired keys.
         """
         self.log_time_ms = self.now_ms = log_time_ms
         self._overdue = overdue
 
     def is_due(self, deadline_ms: int) -> bool:
-        """Tell whether a deadline has passed by log time; 0 stands for none."""
+        """Tell whether an expiry time has passed by log time; 0 means no expiry."""
         return 0 < deadline_ms <= self.log_time_ms
 
     @property
     def store(self) -> CachedStore:
-        """The store behind it, for what does not go into the log."""
+        """The node's own store, for operations that are not replicated, such as prefetching."""
         if self._direct is None:
             raise InvariantError("a transaction must not look at what its node alone knows (rule S4)")
         return self._direct
 
     @property
     def in_transaction(self) -> bool:
-        """Tell whether its changes are those of a transaction."""
+        """Tell whether writes go to a transaction's overlay."""
         return self._direct is None
 
     # -------------------------------------------------------------------- pages
 
     def page(self, name: bytes) -> Value | None:
-        """Return a page of a collection's tree to be read, or None."""
+        """Return a B+-tree page for reading, or None."""
         return self.records.value(name)
 
     def own_page(self, name: bytes) -> Page:
-        """Return a page of a collection's tree to be changed."""
+        """Return a B+-tree page that may be modified in place."""
         return self.records.own(name, self.index, self.position)
 
     def write_page(self, name: bytes, page: Page) -> None:
-        """Set a page of a collection's tree."""
-        page.patchable = False  # it may be the copy of one with another name
+        """Store a B+-tree page."""
+        page.patchable = False  # it may be a copy of a page that is stored under another key
         self.records.write(name, page, self.index, self.position, 0)
 
     def count_whole(self, page: Page) -> None:
-        """Note that the next checkpoint has to write all of a page, and not a patch."""
+        """Account for a page that the next checkpoint must write in full instead of as a patch."""
         if self._direct is not None:
             self._direct.changed_bytes += page.size
 
     def bear(self) -> int:
-        """Return a number for a collection that gets its first page."""
+        """Allocate an id for a collection that is getting its first page."""
         return self.databases.bear()
 
     def count_pages(self, count: int) -> None:
-        """Note that the database has more pages than before, or fewer."""
+        """Add `count`, which may be negative, to the database's page count."""
         self.databases.count_pages(self.database, count)
         self._see_counts()
 
     def count_kind(self, kind: int, count: int) -> None:
-        """Note that the database has more collections of a kind than before, or fewer."""
+        """Add `count`, which may be negative, to the database's count of collections of one kind."""
         self.databases.count_kind(self.database, kind, count)
         self._see_counts()

@@ -1,4 +1,4 @@
-"""Sixteen databases: which generation of names each has (`kv.store.key_encoding`), and how much is in it."""
+"""The sixteen databases: the generation of each (`kv.store.key_encoding`), and its key and page counts."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from balsadb.kv.store.key_encoding import Range, names_of
 from balsadb.kv.store.pages import TYPE_NAMES
 
 DATABASES: Final = 16
-"""Databases have the numbers below."""
+"""Number of databases."""
 
 Plain: TypeAlias = tuple[tuple[int, int, int], ...]
-"""(generation, keys, pages) of each."""
+"""(generation, keys, pages) of each database."""
 Kinds: TypeAlias = tuple[tuple[int, ...], ...]
-"""How many collections of each kind each has; nothing for a database without any."""
+"""For each database, its number of collections of each kind; an empty tuple if it has none."""
 
 _T = TypeVar("_T")
 
@@ -34,55 +34,57 @@ def _swapped(row: list[_T], one: int, other: int) -> list[_T]:
 
 
 class Databases:
-    """Part of the replicated state. A row is replaced and never changed, so a transaction shares them."""
+    """Per-database counts, part of the replicated state. The lists are copy-on-write, so a transaction can
+    share them."""
 
     __slots__ = ("births", "generations", "keys", "kinds", "pages")
 
     def __init__(self) -> None:
         self.generations: list[int] = list(range(DATABASES))
-        """By database."""
+        """The current generation of each database."""
         self.keys: list[int] = [0] * DATABASES
-        """How many each has. That of generation 0 is not counted here: its keys may be set without a look
-        whether they are there, and the store of all records counts them."""
+        """Key count of each database. Generation 0 is not counted here, because its keys may be written
+        blindly; its count is derived from the store's total."""
         self.pages: list[int] = [0] * DATABASES
-        """How many pages the collections of each have."""
+        """Number of collection pages in each database."""
         self.kinds: list[tuple[int, ...]] = [()] * DATABASES
-        """See `Kinds`. No reply to a command depends on it."""
+        """Collection counts by database and kind. No command's reply depends on them."""
         self.births: int = DATABASES
-        """The last number that was given to a generation or to a collection with pages."""
+        """The last id allocated to a generation or to a collection with pages."""
 
     def take(self, other: Databases) -> None:
-        """Be as another one is."""
+        """Adopt the counts of another instance."""
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.kinds, self.births = other.pages, other.kinds, other.births
 
     def count_keys(self, database: int, count: int) -> None:
-        """Note that a database has more keys than before, or fewer."""
+        """Add `count`, which may be negative, to a database's key count."""
         if self.generations[database]:
             self.keys = _with(self.keys, database, self.keys[database] + count)
 
     def count_pages(self, database: int, count: int) -> None:
-        """Note that a database has more pages than before, or fewer."""
+        """Add `count`, which may be negative, to a database's page count."""
         self.pages = _with(self.pages, database, self.pages[database] + count)
 
     def count_kind(self, database: int, kind: int, count: int) -> None:
-        """Note that a database has more collections of a kind than before, or fewer."""
+        """Add `count`, which may be negative, to a database's count of collections of one kind."""
         counts = list(self.kinds[database]) or [0] * len(TYPE_NAMES)
         counts[kind] = max(0, counts[kind] + count)
         self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
 
     def is_plain(self, database: int) -> bool:
-        """Tell whether no number here changes when a string is set in a database, whatever its key held."""
+        """Tell whether writing a string to a database leaves all counts here unchanged, whatever the key
+        held."""
         return not (self.generations[database] or self.pages[database] or self.kinds[database])
 
     def by_type(self, records: int) -> dict[str, int]:
-        """Return how many keys of each type all have; `records` is the number of all records."""
+        """Return the number of keys of each type in all databases; `records` is the store's total."""
         counts = [sum(row[kind] for row in self.kinds if row) for kind in range(len(TYPE_NAMES))]
         counts[0] = records - sum(self.pages) - sum(counts)
         return dict(zip(TYPE_NAMES, counts, strict=True))
 
     def bear(self) -> int:
-        """Return a number that nothing had before."""
+        """Return an id that was never used before."""
         self.births += 1
         return self.births
 
@@ -93,18 +95,18 @@ class Databases:
         return records - sum(self.keys) - sum(self.pages)
 
     def find(self, generation: int) -> int | None:
-        """Return which database has a generation, or None for one that was dropped."""
+        """Return the database that has a generation, or None if that generation was flushed."""
         return self.generations.index(generation) if generation in self.generations else None
 
     def is_alone(self, database: int) -> bool:
-        """Tell whether the others are empty, where that can be said without a look at the disk."""
+        """Tell whether all other databases are known to be empty without reading the disk."""
         if self.generations[database]:
             return False
         return sum(self.keys) == 0 and sum(self.pages) == self.pages[database]
 
     def drop(self, database: int, records: int) -> tuple[list[Range], int]:
-        """Let a database begin anew; return the names that are of no use now, and how many records they
-        are."""
+        """Flush a database by giving it a new generation; return the obsolete key ranges and their record
+        count."""
         count = self.size(database, records) + self.pages[database]
         ranges = names_of(self.generations[database])
         self.generations = _with(self.generations, database, self.bear())
@@ -118,17 +120,17 @@ class Databases:
         self.pages, self.kinds = _swapped(self.pages, one, other), _swapped(self.kinds, one, other)
 
     def clear(self) -> None:
-        """Let all begin anew, the keys of database 0 under their own names."""
+        """Flush all databases. Database 0 returns to generation 0, whose keys have no prefix."""
         births = self.births
         self.take(Databases())
         self.births = births
 
     def plain(self) -> Plain:
-        """Return what `load` takes."""
+        """Return generations and counts in the form that `load` takes."""
         return tuple(zip(self.generations, self.keys, self.pages, strict=True))
 
     def load(self, plain: Plain, births: int, kinds: Kinds) -> None:
-        """Be as `plain` says; empty stands for databases of which only the first was used."""
+        """Restore from stored metadata. An empty `plain` means that only database 0 was ever used."""
         self.take(Databases())
         if plain:
             self.generations = [row[0] for row in plain]

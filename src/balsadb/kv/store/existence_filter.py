@@ -1,13 +1,13 @@
-"""Which keys are on disk, of those that were set before.
+"""An in-memory fingerprint table of keys that are known to exist on disk.
 
-A key that is set without being in memory makes the number of keys uncertain until the disk has told whether
-it was there, and that look is the dearest part of writing it. But most such keys were set before and had
-to make room. This remembers of each, in 8 bytes, that it is there.
+Writing a key that is not cached leaves the key count uncertain until a disk lookup shows whether the key
+existed, and that lookup is the most expensive part of the write. But most such keys were written earlier and
+then evicted. This table remembers that they exist, in 8 bytes each.
 
-It is a cache and may forget anything: what it does not know, the disk tells. What it knows must be true,
-since every replica has to come to the same number. So a key is remembered by a hash for which no client can
-find two keys that share it: BLAKE2 of the key behind a secret. Half of it says where the other half stands,
-so that of ten million keys there are two that share both once in 10^11 times.
+False negatives are harmless, because the disk is asked instead. False positives are not, because all replicas
+must reach the same key count. So the fingerprint is a hash for which no client can find a collision: BLAKE2
+of a secret and the key. Half of the hash selects the bucket and the other half is stored, so the chance of
+any collision among ten million keys is 1 in 10^11.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from typing import Final
 
 MARK_BYTES: Final = 8
 BUCKET_BYTES: Final = 8 * MARK_BYTES
-"""A key may stand in one of eight places: a line of the processor's cache. When all are taken, the oldest is
-forgotten."""
+"""A bucket holds eight fingerprints and fills one CPU cache line. A full bucket evicts its oldest."""
 
 _HALVES: Final = struct.Struct(f"<Q{MARK_BYTES}s")
 
@@ -31,30 +30,30 @@ class ExistenceFilter:
     __slots__ = ("_begin", "_buckets", "_table")
 
     def __init__(self, bytes_max: int, secret: bytes = b"") -> None:
-        """Take up to `bytes_max` bytes of memory, and never less than a bucket.
+        """Use up to `bytes_max` bytes of memory, but at least one bucket.
 
-        Without a `secret` of 16 random bytes an attacker with many processors could find keys that share a
-        mark.
+        Without a `secret` of 16 random bytes, an attacker with enough CPUs could find keys that share a
+        fingerprint.
         """
         self._begin = blake2s(secret, digest_size=_HALVES.size)
-        """What each hash begins with; to copy it is faster than to make another."""
+        """Hash state after the secret. Copying it is faster than creating a new one."""
         self._buckets = max(1, bytes_max // BUCKET_BYTES)
         self.clear()
 
     def clear(self) -> None:
         """Forget everything."""
-        # Not a bytearray: here the system gives memory only where something is written. And a byte more than
-        # is used, since `find` looks at the one behind its end before Python 3.11.4 (gh-105235), and a node
-        # died of a segmentation fault when nothing was there.
+        # mmap, not a bytearray, so that the OS allocates only the pages that are written. The extra byte is
+        # needed because before Python 3.11.4 `find` reads one byte past the end (gh-105235), which can cause
+        # a segmentation fault.
         self._table = mmap(-1, self._buckets * BUCKET_BYTES + 1)
 
     def __contains__(self, key: bytes) -> bool:
-        """Tell whether a key is known to be there; False says nothing."""
+        """Tell whether a key is known to exist. False means unknown, not absent."""
         bucket, mark = self._place(key)
         return self._find(mark, bucket) >= 0
 
     def add(self, key: bytes) -> bool:
-        """Note that a key is there, or will be when it leaves memory; tell whether that was known."""
+        """Record that a key is on disk, or will be by the time it is evicted; tell whether that was known."""
         bucket, mark = self._place(key)
         if self._find(mark, bucket) >= 0:
             return True
@@ -63,25 +62,25 @@ class ExistenceFilter:
         return False
 
     def discard(self, key: bytes) -> None:
-        """Note that a key is not there any more."""
+        """Record that a key no longer exists."""
         bucket, mark = self._place(key)
         place = self._find(mark, bucket)
         if place >= 0:
             self._table[place : place + MARK_BYTES] = bytes(MARK_BYTES)
 
     def _place(self, key: bytes) -> tuple[int, bytes]:
-        """Return where a key's bucket begins, and its mark."""
+        """Return the offset of a key's bucket, and its fingerprint."""
         whole = self._begin.copy()
         whole.update(key)
         number, mark = _HALVES.unpack(whole.digest())
         return number % self._buckets * BUCKET_BYTES, mark
 
     def _find(self, mark: bytes, bucket: int) -> int:
-        """Return where in its bucket a mark stands, or -1."""
+        """Return the table offset of a fingerprint in a bucket, or -1."""
         table, end = self._table, bucket + BUCKET_BYTES
         place = table.find(mark, bucket, end)
         while place % MARK_BYTES and place > 0:
-            # What begins in the middle of a mark is a coincidence, which must not hide the right one: that
-            # would stay when its key goes.
+            # An unaligned match is a coincidence. It must not hide the real fingerprint, which would then
+            # survive the deletion of its key.
             place = table.find(mark, place + 1, end)
         return place

@@ -1,18 +1,18 @@
-"""When keys are due: an ordered index on disk, of which memory holds the beginning.
+"""The expiry index: sorted by expiry time on disk, with its earliest entries cached in memory.
 
-An entry of the index is a *hint*: a deadline, 8 bytes big endian, and a key behind it, so that hints sort by
-deadline. Hints only say where to look. A command that knows a key's former record takes back its hint; one
-that overwrites blindly leaves it, and it is dropped when it is due and the record says otherwise (rule C1).
-One that puts a deadline off leaves it, too: when it is due, it moves to the record's deadline.
-Which hints there are depends on the log alone, so all replicas remove the same keys at the same entries.
+An *expiry entry* is an expiry time (8 bytes, big endian) followed by a key. It only says which key to check
+and may be stale. A command that has read the key's old record deletes the old entry. A blind write leaves it,
+and it is discarded when its time comes and the record disagrees (rule C1). Extending a TTL also leaves it:
+when its time comes, it is moved to the record's expiry time. The set of entries depends only on the log, so
+all replicas delete the same keys at the same log index.
 
-    near      the smallest hints, sorted, at most NEAR_MAX          -> due -> looked at and dropped
-    changes   hints set and dropped since the newest checkpoint     -> freeze -> a checkpoint
-    frozen    those of checkpoints that are not written yet
-    base      all hints as of the newest written checkpoint, on disk
+    near      the earliest entries, sorted, at most NEAR_MAX        -> due -> checked and deleted
+    changes   entries added or deleted since the last checkpoint    -> freeze -> a checkpoint
+    frozen    the changes of checkpoints that are not written yet
+    base      all entries as of the last written checkpoint, on disk
 
-All hints below the *horizon* are in `near`; those from there on are read from the base when the time comes.
-So a million keys that expire take no more memory than a few thousand.
+All entries below the *horizon* are in `near`; later ones are read from disk when they are needed. So a
+million keys with a TTL take no more memory than a few thousand.
 """
 
 from __future__ import annotations
@@ -27,68 +27,69 @@ from balsadb.kv.store.key_encoding import FIRST_OTHER, quoted, unquoted
 from balsadb.kv.store.sorted_bytes import SortedBytes
 
 NEAR_MAX: Final = 16_384
-"""Hints in memory besides those that changed lately. Of more, the latest quarter is read from the disk again;
-what is left must be more than an entry removes."""
+"""Limit on the entries in `near`. Above it the latest quarter is evicted, to be read from disk again. The
+rest must be more than one log entry can expire."""
 NEAR_BYTES_MAX: Final = 8 * 1024 * 1024
-"""The same for their bytes, since each holds a key. As many as an entry removes stay in any case."""
+"""Byte limit of `near`, since keys may be long. As many entries as one log entry can expire are always
+kept."""
 REFILL_HINTS: Final = 512
-"""Hints that are read from the disk at a time: about a millisecond."""
+"""Entries read from disk at a time, which takes about a millisecond."""
 DEADLINE_MAX: Final = 2**63 - 1
-"""No deadline is later."""
+"""The latest possible expiry time."""
 
 _DEADLINE: Final = struct.Struct(">Q")
 DEADLINE_BYTES: Final = _DEADLINE.size
 _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
-"""Behind every hint."""
+"""Sorts after every entry."""
 
 
 def make_hint(deadline_ms: int, name: bytes) -> bytes:
-    """Return the hint of a record."""
+    """Return the expiry entry for a storage key."""
     return deadline_ms.to_bytes(DEADLINE_BYTES, "big") + unquoted(name)
 
 
 def split_hint(hint: bytes) -> tuple[int, list[bytes]]:
-    """Return deadline and name of a hint.
+    """Return an entry's expiry time and the storage keys that it may refer to.
 
-    Keys of database 0 stand there as they are, so one that looks like a name of another database may be
-    meant, too: then there are two names.
+    Keys of generation 0 are stored unescaped in an entry. One that begins with FF can't be told from a
+    storage key of another generation, so both candidates are returned.
     """
     key = hint[DEADLINE_BYTES:]
     return _DEADLINE.unpack_from(hint)[0], [key] if key < FIRST_OTHER else [quoted(key), key]
 
 
 class ExpiryBackend(Protocol):
-    """Where written hints are."""
+    """The on-disk part of the expiry index."""
 
     def hints(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` hints from `start` on, in their order."""
+        """Return up to `count` sorted entries from `start` on."""
 
 
 class ExpiryIndex:
-    """All hints, with what changed since the newest written checkpoint in memory."""
+    """All expiry entries: those on disk, overlaid with the changes that are not written yet."""
 
     def __init__(self, base: ExpiryBackend) -> None:
         self.restore(base)
 
     def restore(self, base: ExpiryBackend) -> None:
-        """Begin anew on another base."""
+        """Reset the index to the content of a backend."""
         self._base = base
         self._near = SortedBytes()
         self._horizon = b""
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
-        """Those of them that the newest checkpoint certainly does not have. If they are dropped again, as by
-        a lock that is released, the next one need not hear of them."""
+        """Added entries that are certainly in no earlier checkpoint. If one is deleted again, as when a lock
+        is released, the next checkpoint needs no tombstone for it."""
         self._cleared = False
-        """True when all hints before `_changes` were cleared away."""
+        """True if all entries older than `_changes` were deleted."""
         self._frozen: deque[tuple[bool, dict[bytes, bool]]] = deque()
-        """The same two of each checkpoint that is not written, oldest first."""
+        """(`_cleared`, `_changes`) of each checkpoint that is not written yet, oldest first."""
         self.refill()
 
     # ------------------------------------------------------------------ changes
 
     def set(self, hint: bytes) -> None:
-        """Add a hint, present or not."""
+        """Add an entry, which may already exist."""
         if hint < self._horizon and self._near.add(hint):
             if hint not in self._changes:
                 self._fresh.add(hint)
@@ -96,7 +97,7 @@ class ExpiryIndex:
         self._changes[hint] = True
 
     def drop(self, hint: bytes) -> None:
-        """Take a hint away, present or not."""
+        """Delete an entry if it exists."""
         if hint in self._fresh:
             self._fresh.discard(hint)
             del self._changes[hint]
@@ -106,13 +107,13 @@ class ExpiryIndex:
             self._near.discard(hint)
 
     def clear(self) -> None:
-        """Take all hints away, those in the base among them."""
+        """Delete all entries, including those on disk."""
         self._changes, self._fresh, self._cleared = {}, set(), True
         self._near, self._horizon = SortedBytes(), _END
 
     def _shrink(self) -> None:
         if self._near.count > NEAR_MAX:
-            # By a quarter, so that the next hints don't each push out another one.
+            # Evict a quarter at once, so that each following insert doesn't trigger another eviction.
             self._horizon = self._near.cut(NEAR_MAX * 3 // 4)
         while (
             self._near.size > NEAR_BYTES_MAX and (keep := self._near.count * 3 // 4) >= EXPIRED_PER_ENTRY_MAX
@@ -123,7 +124,8 @@ class ExpiryIndex:
 
     @property
     def next_ms(self) -> int | None:
-        """The smallest deadline, or an earlier moment while that is not known; None when there is none."""
+        """The earliest expiry time, or a lower bound while it is not in memory; None if the index is
+        empty."""
         if self._near.count:
             first = self._near.first
         elif self._horizon == _END:
@@ -134,23 +136,24 @@ class ExpiryIndex:
         return deadline
 
     def unknown(self, now_ms: int, limit: int) -> bytes | None:
-        """Return from where on the base must be read to know `limit` due hints; None: they are known."""
+        """Return where a disk read must start to find up to `limit` due entries; None if no read is
+        needed."""
         if self._near.count >= limit or self._horizon == _END or self._horizon >= _DEADLINE.pack(now_ms + 1):
             return None
         return self._horizon
 
     def due(self, now_ms: int, limit: int) -> list[bytes]:
-        """Return up to `limit` of the hints whose deadline is not after `now_ms`, the earliest first."""
+        """Return up to `limit` entries that expire at or before `now_ms`, earliest first."""
         while self.unknown(now_ms, limit) is not None:
             self.refill()
         return self.known_due(now_ms, limit)
 
     def known_due(self, now_ms: int, limit: int) -> list[bytes]:
-        """Return those of `due` that are in memory."""
+        """Return the due entries that are in memory, without reading the disk."""
         return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
     def refill(self) -> None:
-        """Read the next hints from the base."""
+        """Read the next entries from disk and advance the horizon."""
         start, overlay, hidden = self._horizon, *self._overlay()
         found = [] if hidden else self._base.hints(start, REFILL_HINTS)
         end = found[-1] + b"\0" if len(found) == REFILL_HINTS else _END
@@ -162,7 +165,7 @@ class ExpiryIndex:
         self._shrink()
 
     def _overlay(self) -> tuple[dict[bytes, bool], bool]:
-        """Return what is not in the base yet, and whether everything in the base is cleared away."""
+        """Return the unwritten changes, and whether a pending clear hides everything on disk."""
         overlay: dict[bytes, bool] = {}
         hidden = False
         for cleared, changes in [*self._frozen, (self._cleared, self._changes)]:
@@ -173,7 +176,7 @@ class ExpiryIndex:
         return overlay, hidden
 
     def __iter__(self) -> Iterator[bytes]:
-        """Yield all hints in their order. Nothing may change meanwhile."""
+        """Yield all entries in order. The index must not change during the iteration."""
         overlay, hidden = self._overlay()
         start = b""
         while not hidden:
@@ -190,12 +193,12 @@ class ExpiryIndex:
     # --------------------------------------------------------------------- checkpoints
 
     def freeze(self) -> dict[bytes, bool]:
-        """Take the changes since the newest checkpoint for a new one."""
+        """Hand the changes since the last checkpoint to a new one."""
         changes = self._changes
         self._frozen.append((self._cleared, changes))
         self._changes, self._fresh, self._cleared = {}, set(), False
         return changes
 
     def written(self) -> None:
-        """Note that the base has the oldest checkpoint."""
+        """Record that the oldest frozen checkpoint is now on disk."""
         self._frozen.popleft()

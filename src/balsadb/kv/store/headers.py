@@ -1,7 +1,7 @@
-"""Records without their values, for commands that only ask whether a key is there, what it is, or remove it.
+"""Records without their values, for commands that only check a key's existence or type, or delete it.
 
-A *header* is a record in which a small stand-in has taken the place of a long value. It knows revision,
-deadline, type and length, and of a collection which pages it has. It is never written.
+A *header* is a record whose long value is replaced by a small placeholder. It keeps the revision, expiry
+time, type and length, and for a collection the id and number of its pages. Headers are never written.
 """
 
 from __future__ import annotations
@@ -14,18 +14,18 @@ from balsadb.kv.store.records import Record, deadline_of
 from balsadb.util.compiled import mypyc_attr
 
 SHORT_BYTES_MAX: Final = 256
-"""A record whose value is no longer is its own header."""
+"""A record with a value up to this size serves as its own header."""
 CACHED_BYTES_MAX: Final = 16 * 1024
-"""A value up to this length is cached although only its header was asked for: it may be needed next."""
+"""A value up to this size is cached even if only its header was requested, since it may be read next."""
 HEADERS_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Memory for the headers of records that are not in memory; the oldest half goes when it is full."""
+"""Memory limit of the header cache. When it is exceeded, the older half is evicted."""
 HEADER_BYTES: Final = 400
-"""What one of them takes besides its name."""
+"""Memory overhead of a cached header, excluding its key."""
 
 
 @mypyc_attr(acyclic=True)
 class LongString(Page):
-    """Stands for a string, of which it has the length."""
+    """Placeholder for a long string; keeps only its length."""
 
     __slots__ = ()
 
@@ -35,7 +35,7 @@ class LongString(Page):
 
 
 def header_of(record: Record) -> Record:
-    """Return the header of a record, or of a header."""
+    """Return the header of a record, which may already be a header."""
     value = record[0]
     if len(value) <= SHORT_BYTES_MAX:
         return record
@@ -59,17 +59,17 @@ def is_header(record: Record) -> bool:
 
 
 class Headers:
-    """The headers of some records that are on disk and not in memory."""
+    """A cache of headers for records that are on disk but not in memory."""
 
     __slots__ = ("bytes", "cells")
 
     def __init__(self) -> None:
         self.cells: dict[bytes, Cell] = {}
-        """By name, the oldest first."""
+        """By storage key, oldest first."""
         self.bytes = 0
 
     def add(self, name: bytes, record: Record) -> Cell:
-        """Keep the header of a record, and return where it is."""
+        """Cache the header of a record, and return its cell."""
         self.discard(name)
         if self.bytes > HEADERS_BYTES_MAX:
             for oldest in list(self.cells)[: (len(self.cells) + 1) // 2]:
@@ -79,7 +79,7 @@ class Headers:
         return cell
 
     def discard(self, name: bytes) -> bool:
-        """Forget a header; tell whether it was there."""
+        """Evict a header; tell whether it was cached."""
         if len(self.cells) == 0 or self.cells.pop(name, None) is None:
             return False
         self.bytes -= HEADER_BYTES + len(name)

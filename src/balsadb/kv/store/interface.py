@@ -1,4 +1,4 @@
-"""Records by name, as commands see them."""
+"""The interface that the node's store and a transaction's overlay share."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 
 class Records:
-    """What commands need: records by their names (`kv.store.key_encoding`), which are keys or begin with FF.
+    """Records by storage key (`kv.store.key_encoding`).
 
-    A base class and no protocol, so that compiled code does not look its methods up by name.
+    A base class rather than a protocol, so that compiled code calls its methods without a lookup by name.
     """
 
     def get(self, key: bytes) -> Record | None:
@@ -28,40 +28,40 @@ class Records:
         raise NotImplementedError
 
     def cell(self, key: bytes) -> Cell | None:
-        """Return where the record of a key is, or None. It must not be changed, nor kept beyond a change."""
+        """Return the cell of a key, or None. The caller must not modify it or keep it across a write."""
         raise NotImplementedError
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but it may hold a header (`kv.store.headers`): no long value comes into memory for
-        it."""
+        """Like `cell`, but may return only a header (`kv.store.headers`), so that no long value is cached."""
         raise NotImplementedError
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
-        """Set the record of a key; a deadline of 0 is none."""
+        """Set the record of a key. A `deadline_ms` of 0 means no expiry."""
         raise NotImplementedError
 
     def remove(self, key: bytes) -> None:
-        """Take a key away that is present."""
+        """Delete a key, which must exist."""
         raise NotImplementedError
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
-        """Return the page of a record that is there, to be changed in place by the command at a position."""
+        """Return an existing record's page for in-place modification, and set the record's revision."""
         raise NotImplementedError
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Take away all `count` records in ranges of names that are no longer used."""
+        """Delete ranges of storage keys that will never be used again and hold `count` records."""
         raise NotImplementedError
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` names from `start` on, each with its deadline or 0, and where to go on."""
+        """Return up to `count` storage keys from `start` on, each with its expiry time or 0, and the key to
+        resume at."""
         raise NotImplementedError
 
     def hint(self, hint: bytes, present: bool) -> None:
-        """Set or drop a hint at when a key is due."""
+        """Add an entry to the expiry index, or delete it."""
         raise NotImplementedError
 
     def clear(self) -> None:
-        """Take all keys away."""
+        """Delete all keys."""
         raise NotImplementedError
 
     def __len__(self) -> int:

@@ -1,4 +1,4 @@
-"""Gives back the memory of records that can't be found any more, in slices: of millions that takes long."""
+"""Frees unreachable records in small steps, because freeing millions at once would stall the node."""
 
 from __future__ import annotations
 
@@ -9,36 +9,36 @@ from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.pages import Page
 
 PAGE_WORK: Final = 4
-"""To give the memory of a collection's page back takes as long as that of this many strings."""
+"""Freeing a page takes as long as freeing this many strings."""
 _SAMPLED: Final = 1_024
 WHOLE_KEYS: Final = 8_192
-"""A group of no more strings than this is given back as a whole, which takes less time."""
+"""A group of up to this many strings is freed at once, which is faster than key by key."""
 
 
 class LazyFree:
-    """Groups of such records."""
+    """Groups of unreachable records that are waiting to be freed."""
 
     def __init__(self, keys_max: int, bytes_max: int) -> None:
         self.groups: list[dict[bytes, Cell | None]] = []
         self.keys = 0
-        """How many are in all of them."""
+        """Total number of records in `groups`."""
         self.bytes = 0
-        """About what they take. Whoever adds groups adds that; it shrinks with their number."""
+        """Estimated size of `groups`. Callers add to it; it shrinks in proportion as records are freed."""
         self._keys_max, self._bytes_max = keys_max, bytes_max
 
     def add(self, group: dict[bytes, Cell | None]) -> None:
-        """Take a group that nothing else refers to."""
+        """Queue a group that nothing else references."""
         if group:
             self.groups.append(group)
             self.keys += len(group)
 
     def add_all(self, groups: list[dict[bytes, Cell | None]], keys: int) -> None:
-        """Take groups that have `keys` records together, without a look at each."""
+        """Queue groups that hold `keys` records in total, without iterating over them."""
         self.groups += groups
         self.keys += keys
 
     def give_back(self, left: int) -> int:
-        """Forget as many records as take the time of `left` strings; return what is left of that."""
+        """Free records within a budget of `left`, in units of one string; return the unused budget."""
         while self.groups and left > 0:
             group = self.groups[-1]
             count = len(group)
@@ -57,16 +57,16 @@ class LazyFree:
 
     @property
     def leaving(self) -> bool:
-        """Tell whether there are some, but not too many or too large ones.
+        """Tell whether records are waiting to be freed and the backlog is within its limits.
 
-        Of millions that takes seconds, for which no checkpoint should wait. But it must wait when all records
-        are taken away again and again, or memory would grow for ever.
+        Freeing millions of records takes seconds, and checkpoints should not wait for that. But they must
+        wait when repeated FLUSHALLs exceed the limits, or memory would grow without bound.
         """
         return 0 < self.keys <= self._keys_max and self.bytes <= self._bytes_max
 
 
 def _has_pages(group: dict[bytes, Cell | None]) -> bool:
-    """Tell by some records whether many of a group are pages of collections."""
+    """Tell from a sample whether a group holds many pages."""
     for cell in islice(group.values(), 0, _SAMPLED, _SAMPLED // 16):
         if cell is not None and isinstance(cell.value, Page):
             return True

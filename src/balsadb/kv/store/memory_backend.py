@@ -1,4 +1,4 @@
-"""A base in memory: what checkpoints are written to in tests and behind the simulator's disk."""
+"""An in-memory `Backend`, used by tests and by the simulator's disk."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from balsadb.kv.store.records import Record, decode_deadline, decode_record
 
 
 class MemoryBatch:
-    """An atomic write that is being put together."""
+    """An atomic write batch under construction."""
 
     __slots__ = ("changes", "cleared", "data", "dropped", "hint_changes", "sessions")
 
@@ -28,15 +28,15 @@ class MemoryBatch:
         self.changes.append((key, record))
 
     def remove(self, key: bytes) -> None:
-        """Take a key away, present or not."""
+        """Delete a key if it exists."""
         self.changes.append((key, None))
 
     def hint(self, hint: bytes, present: bool) -> None:
-        """Set a hint at when a key is due, or take it away, present or not."""
+        """Add an entry to the expiry index, or delete it if it exists."""
         self.hint_changes.append((hint, present))
 
     def clear(self) -> None:
-        """Take all keys and hints away that are there. Comes first."""
+        """Delete all keys and expiry entries. Must be called first."""
         self.cleared = True
 
     def put_session(self, id: bytes, data: bytes) -> None:
@@ -44,15 +44,15 @@ class MemoryBatch:
         self.sessions.append((id, data))
 
     def remove_session(self, id: bytes) -> None:
-        """Take a session away, present or not."""
+        """Delete a session if it exists."""
         self.sessions.append((id, None))
 
     def bookkeeping(self, data: bytes) -> None:
-        """Replace the bookkeeping."""
+        """Replace the encoded `StateMetadata`."""
         self.data = data
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Take ranges of names away once everything else is written."""
+        """Delete ranges of storage keys after everything else is written."""
         self.dropped = ranges
 
 
@@ -64,30 +64,31 @@ class MemoryBackend:
         self.hint_set: set[bytes] = set()
         self.stored_sessions: dict[bytes, bytes] = {}
         self.data = b""
-        """The newest bookkeeping, encoded; empty before the first checkpoint."""
+        """The encoded metadata of the last checkpoint; empty before the first."""
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
         return read_records([key], self._find)[0]
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
-        """Return the records of keys, in their order."""
+        """Return the record of each key, or None."""
         return read_records(keys, self._find)
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         return [self.records.get(key) for key in keys]
 
     def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of the keys are there."""
+        """Return how many of the keys exist."""
         return sum(key in self.records for key in keys)
 
     def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in the order of their keys' bytes."""
+        """Yield all records in key order."""
         for key, data in whole_records(sorted(self.records.items())):
             yield key, decode_record(data)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` keys from `start` on, each with its deadline or 0, and where to go on."""
+        """Return up to `count` keys from `start` on, each with its expiry time or 0, and the key to resume
+        at."""
         keys = nsmallest(count + 1, (key for key in self.records if key >= start))
         found = [(key, decode_deadline(self.records[key])) for key in keys[:count]]
         return found, keys[count] if len(keys) > count else None
@@ -97,7 +98,7 @@ class MemoryBackend:
         return max((key for key in self.records if key < end), default=None)
 
     def hints(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` hints from `start` on, in their order."""
+        """Return up to `count` sorted expiry entries from `start` on."""
         return nsmallest(count, (hint for hint in self.hint_set if hint >= start))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
@@ -105,11 +106,11 @@ class MemoryBackend:
         return iter(sorted(self.stored_sessions.items()))
 
     def batch(self) -> MemoryBatch:
-        """Begin a write."""
+        """Return an empty write batch."""
         return MemoryBatch()
 
     def write(self, batch: MemoryBatch) -> None:
-        """Let a batch happen."""
+        """Apply a write batch."""
         if batch.cleared:
             self.records.clear()
             self.hint_set.clear()
@@ -130,7 +131,7 @@ class MemoryBackend:
         self.data = batch.data
 
     def copy(self) -> MemoryBackend:
-        """Return a base with the same content that changes apart from this one."""
+        """Return an independent copy of this backend."""
         copy = MemoryBackend()
         copy.records, copy.hint_set, copy.data = dict(self.records), set(self.hint_set), self.data
         copy.stored_sessions = dict(self.stored_sessions)

@@ -1,4 +1,4 @@
-"""Puts what has changed in memory among the records on disk, in the order of their keys."""
+"""Merges the write buffer's changes into a sorted iteration over the records on disk."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from balsadb.kv.store.records import Record
 
 
 def outside(ranges: list[Range], items: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, Record]]:
-    """Leave records out whose names are in one of the ranges."""
+    """Skip the records whose storage keys are in any of the ranges."""
     for item in items:
         if not is_within(item[0], ranges):
             yield item
@@ -18,7 +18,7 @@ def outside(ranges: list[Range], items: Iterator[tuple[bytes, Record]]) -> Itera
 def merged(
     base: Iterable[tuple[bytes, Record]], changed: Iterator[tuple[bytes, Record | None]]
 ) -> Iterator[tuple[bytes, Record]]:
-    """Merge changes into records, both in the order of keys."""
+    """Merge sorted changes into sorted records. A change to None deletes the record."""
     change = next(changed, None)
     for key, record in base:
         while change is not None and change[0] < key:

@@ -1,4 +1,4 @@
-"""What a state says besides its keys: of which entry it is, and everything else that is replicated."""
+"""The metadata of a checkpoint: its log position, and all replicated state except keys and sessions."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ from balsadb.lua import Kept
 from balsadb.util.messagepack import Decoder
 
 STATE_VERSION: Final = 7
-"""Newest version of everything in a checkpoint. One that is not known stops the node with a sentence."""
+"""Newest version of the on-disk state format. A node that finds an unknown version stops with an error
+message."""
 STATE_VERSION_WITHOUT_ROBUST: Final = 6
-"""The same where the members have not agreed on `features.ROBUST` yet; older nodes can read that."""
+"""The version written until the cluster reaches `features.ROBUST`, so that older nodes can read it."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
-"""The same where the members have not agreed on `features.TYPES` either."""
+"""The version written until the cluster reaches `features.TYPES`."""
 STATE_VERSION_WITHOUT_USERS: Final = 3
-"""The same where there has never been a user besides `default` either."""
+"""The version written below `features.TYPES` if there has never been a user besides `default`."""
 
 
 class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -26,19 +27,19 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     version: int
     index: int
-    """Applied index; the keys of the same checkpoint are those right after this entry."""
+    """Applied index. The checkpoint's keys are the state right after this entry."""
     term: int
-    """Term of that entry."""
+    """Term of the entry at `index`."""
     log_time_ms: int
-    """Log time there: a node that leads after an install must not stamp less."""
+    """Log time at `index`. A node that becomes leader after installing a snapshot must not go below it."""
     members: tuple[int, ...]
-    """Voters and learners in force, sorted."""
+    """Current voters and learners, sorted."""
     configuration: bytes
-    """The configuration in force as its entry carried it; empty before the first MEMBERSHIP entry."""
+    """The current configuration, encoded as in its log entry; empty before the first MEMBERSHIP entry."""
     origins: tuple[tuple[int, int, int], ...]
     """(node, boot, last sequence), by node (rule P2)."""
     digests: tuple[tuple[int, bytes], ...]
-    """(index, hex digest) of the digests that can still be asked for, ascending (rule S8)."""
+    """(index, hex digest) of the digests that can still be queried, ascending (rule S8)."""
     keys: int = 0
     """Number of keys."""
     term_time_ms: int = 0
@@ -46,27 +47,27 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     users: bytes = b""
     """All users as `kv.apply.acl` encodes them; empty while there has never been one."""
     level: int = 0
-    """The feature level (`kv.protocol.features`); 0 where older nodes must be able to read this."""
+    """The feature level (`kv.protocol.features`); 0 while older nodes must be able to read the state."""
     databases: tuple[tuple[int, int, int], ...] = ()
     """(generation, keys, pages) of each database; for keys of generation 0 see `Databases`."""
     births: int = 0
-    """Number of the collection that got pages last, and of the generation that began last."""
+    """The last id allocated to a collection or a generation (`Databases`)."""
     scripts: tuple[tuple[bytes, bool], ...] = ()
     """Scripts as `Scripts.plain` returns them."""
     ahead_ms: int = 0
-    """How far log time is ahead of the true time (rule S6)."""
+    """How far log time is ahead of wall-clock time (rule S6)."""
     libraries: tuple[Kept, ...] = ()
     """Libraries of functions."""
     events: int = 0
-    """Classes of keyspace events that clients want to hear of (`kv.protocol.event_classes`)."""
+    """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
     kinds: tuple[tuple[int, ...], ...] = ()
     """How many collections of each kind each database has."""
     checksum: int = 0
-    """Of the effects of all entries since feature level 4 (`kv.state.checksum`)."""
+    """Running checksum of the effects of all entries since feature level 4 (`kv.state.checksum`)."""
     appliers: bytes = b""
-    """The newest appliers as their entry carried them (`replica.appliers`); empty before the first."""
+    """The latest appliers, encoded as in their log entry (`replica.appliers`); empty before the first."""
     expiry_paused_ms: int = 0
-    """Until which log time nothing that is due is removed, because that has raised (rule S9)."""
+    """Log time until which active expiry is paused because it raised an exception (rule S9)."""
 
 
 _DECODER: Final = Decoder(StateMetadata)
@@ -74,7 +75,7 @@ _FIELDS_WITHOUT_ROBUST: Final = StateMetadata.__struct_fields__.index("checksum"
 
 
 def decode_bookkeeping(data: bytes) -> StateMetadata:
-    """Return what `encode_bookkeeping` encoded. Raises LocalFault for anything else."""
+    """Decode stored metadata. Raises LocalFault if it is corrupt or has an unknown version."""
     try:
         found = _DECODER.decode(data)
     except msgspec.MsgspecError as error:
@@ -88,14 +89,14 @@ def decode_bookkeeping(data: bytes) -> StateMetadata:
 
 
 def encode_bookkeeping(bookkeeping: StateMetadata) -> bytes:
-    """Return the bookkeeping as it stands in a checkpoint."""
+    """Encode metadata for a checkpoint."""
     if bookkeeping.version < STATE_VERSION:
         return msgspec.msgpack.encode(msgspec.structs.astuple(bookkeeping)[:_FIELDS_WITHOUT_ROBUST])
     return msgspec.msgpack.encode(bookkeeping)
 
 
 def version_of(users: bytes, level: int) -> int:
-    """Return which version a state has: the oldest that says everything."""
+    """Return the oldest format version that can represent the state."""
     if level:
         return STATE_VERSION if level >= ROBUST else STATE_VERSION_WITHOUT_ROBUST
     return STATE_VERSION_WITHOUT_TYPES if users else STATE_VERSION_WITHOUT_USERS

@@ -1,4 +1,4 @@
-"""The changes of a transaction or a script, in front of the records."""
+"""Buffers the writes of a transaction or script until it commits."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ if TYPE_CHECKING:
 
 
 class OverlayStore(Records):
-    """The changes of one transaction in front of a store, to be merged into it or dropped as a whole."""
+    """One transaction's writes on top of a store, to be merged into it or discarded as a whole."""
 
     def __init__(self, base: Records) -> None:
         self._base = base
         self._changes: dict[bytes, Cell | None] = {}
-        """What the transaction wrote; None for a key that it removed. Pages in here are its own."""
+        """The transaction's writes; None for a deleted key. Pages in here are private copies."""
         self._dropped: list[tuple[list[Range], int]] = []
-        """What it dropped."""
+        """The transaction's range deletions, each with its record count."""
         self._hints: dict[bytes, bool] = {}
-        """Hints that the transaction set or dropped."""
+        """Expiry entries that the transaction added (True) or deleted (False)."""
         self._cleared = False
-        """True when the transaction took all keys away; the changes are those after that."""
+        """True if the transaction deleted all keys; `_changes` then holds only later writes."""
         self._grown = 0
-        """Keys that the transaction added, less those it removed."""
+        """Net change in the number of keys."""
         self._last_key: bytes | None = None
         self._last: Cell | None = None
         self._last_is_own = False
-        """The newest key, its cell, and whether that is among the changes: commands look at their key again
-        and again."""
+        """A one-entry cache, since commands look up the same key repeatedly: the last key, its cell, and
+        whether that cell is in `_changes`."""
 
     def cell(self, key: bytes) -> Cell | None:
-        """Return where the record of a key is, or None."""
+        """Return the cell of a key, or None."""
         if key is not self._last_key:
             is_own = len(self._changes) > 0 and key in self._changes
             self._last = self._changes[key] if is_own else self._behind(key)
@@ -45,7 +45,7 @@ class OverlayStore(Records):
         return self._last
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but it may hold a header."""
+        """Like `cell`, but may return only a header."""
         if key is self._last_key:
             return self._last
         return (
@@ -83,12 +83,12 @@ class OverlayStore(Records):
         self._last_key, self._last_is_own = key, True
 
     def remove(self, key: bytes) -> None:
-        """Take a key away that is present."""
+        """Delete a key, which must exist."""
         self._grown -= 1
         self._change(key, None)
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
-        """Return the page of a record that is there, to be changed in place."""
+        """Return a private copy of an existing record's page, for in-place modification."""
         cell = self.cell(name)
         page = None if cell is None else cell.value
         if cell is None or not isinstance(page, Page):
@@ -101,7 +101,8 @@ class OverlayStore(Records):
         return page
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` names from `start` on, each with its deadline or 0, and where to go on."""
+        """Return up to `count` storage keys from `start` on, each with its expiry time or 0, and the key to
+        resume at."""
         found, upper = ([], None) if self._cleared else self._base.slice(start, count)
         names = dict(found)
         for name, cell in self._changes.items():
@@ -115,16 +116,16 @@ class OverlayStore(Records):
         return [(name, names[name]) for name in some[:count]], then
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Take away all `count` records in ranges of names that are no longer used."""
+        """Delete ranges of storage keys that will never be used again and hold `count` records."""
         self._dropped.append((ranges, count))
         self._grown -= count
 
     def hint(self, hint: bytes, present: bool) -> None:
-        """Set or drop a hint at when a key is due."""
+        """Add an entry to the expiry index, or delete it."""
         self._hints[hint] = present
 
     def clear(self) -> None:
-        """Take all keys away."""
+        """Delete all keys."""
         self.discard()
         self._cleared = True
 
@@ -133,7 +134,7 @@ class OverlayStore(Records):
         return self._grown if self._cleared else len(self._base) + self._grown
 
     def merge(self) -> None:
-        """Make the changes in the store behind."""
+        """Apply the buffered writes to the underlying store."""
         base = self._base
         if self._cleared:
             base.clear()
@@ -149,7 +150,7 @@ class OverlayStore(Records):
                 base.hint(hint, present)
 
     def discard(self) -> None:
-        """Forget all changes, merged or not, and be as new."""
+        """Reset the overlay for the next transaction, whether or not it was merged."""
         self._changes.clear()
         self._hints.clear()
         if self._dropped:

@@ -1,13 +1,13 @@
-"""Values that are not strings: collections and the pages of their trees, as Python objects.
+"""Non-string values: collections and the pages of their B+-trees, as Python objects.
 
-A small collection is one object in the record of its key. Of a larger one that object holds the root of each
-tree, and the nodes below are *pages*: records of their own (`names.page_name`). In memory all of them stay
-objects, which are changed in place; a checkpoint encodes those that changed since the one before, or only
-their changes (`kv.store.patches`).
+A small collection is a single object in its key's record. In a larger one that object holds the root of each
+tree, and the nodes below are *pages*: separate records (`key_encoding.page_name`). In memory all of them stay
+decoded and are modified in place. A checkpoint encodes those that changed since the previous one, or only
+their edits (`kv.store.patches`).
 
-    Collection   kind, where its pages are, one root for each tree
-    Leaf         items in their order: keys, and values beside them
-    Branch       for each child its number, its least key, and how many items are below it
+    Collection   kind, the id that prefixes its pages, one root for each tree
+    Leaf         sorted items, as parallel lists of keys and values
+    Branch       for each child its page number, its separator key, and how many items are below it
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from balsadb.errors import LocalFault
 from balsadb.util.compiled import mypyc_attr
 
 ITEM_BYTES: Final = 64
-"""What an item takes in memory besides its bytes: two Python objects and their places in the lists."""
+"""Memory overhead of an item: two Python objects and their list slots."""
 PAGE_BYTES: Final = 256
-"""The same for a page without items."""
+"""Memory overhead of an empty page."""
 UNKNOWN: Final = -1
-"""Stands for `Collection.item_bytes` where they are not counted."""
+"""Value of `Collection.item_bytes` when the size is not tracked."""
 
 PATCH_SHARE: Final = 8
-"""A leaf is written whole when its patch would have more than this part of its size. Each checkpoint writes
-all of the patch again, so with about this part the sum of both is smallest."""
+"""A leaf is rewritten in full when its patch would exceed 1/PATCH_SHARE of its size. Every checkpoint
+rewrites the whole patch, and this ratio roughly minimizes the total bytes written."""
 EDIT_BYTES: Final = 16
-"""What an edit counts for in that besides its bytes: to read a leaf is to make all its edits again."""
+"""Extra bytes charged per edit against that limit, because reading a leaf replays all its edits."""
 _PATCH_BYTES_MAX: Final = 4_096
-"""For a leaf of one large item."""
+"""Absolute limit on a patch, which matters for a leaf that holds one large item."""
 
 HASH: Final = 1
 LIST: Final = 2
@@ -40,17 +40,17 @@ SET: Final = 3
 SORTED_SET: Final = 4
 STREAM: Final = 5
 TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream")
-"""What TYPE answers for each of these kinds, and at 0 for a value that is no collection."""
+"""The reply of TYPE for each kind; index 0 is for strings."""
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []
-"""Stands for empty lists of pages, which are replaced and never filled. There are two in each small list or
-set, and the collector of garbage would look at them."""
+"""A shared empty list, which is replaced and never appended to. Each small list or set would otherwise have
+two empty lists for the garbage collector to traverse."""
 _INSERT: Final = 0
 _REPLACE: Final = 1
 _DELETE: Final = 2
 _ARRAY: Final = b"\xdc"
-"""Begins an array of MessagePack; two bytes say how many items follow."""
+"""MessagePack's `array 16` marker, which is followed by a two-byte item count."""
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder()
 _COUNTS: Final = msgspec.msgpack.Decoder(list[int])
@@ -59,42 +59,42 @@ _UNREADABLE: Final = msgspec.MsgspecError, ValueError, TypeError, LookupError, O
 
 @mypyc_attr(acyclic=True)
 class Page:
-    """A value of a record that is not a string. Only code that got it from `own` may change it."""
+    """A record value that is not a string. Only code that got it from `own` may modify it."""
 
     __slots__ = ("patchable", "size")
 
     def __init__(self) -> None:
         self.size = PAGE_BYTES
-        """About how many bytes it takes in memory; all replicas agree on it."""
+        """Estimated size in memory. All replicas compute the same number."""
         self.patchable = False
-        """True when the disk has it whole under its name, and `patch` tells all changes since. No part of the
-        state."""
+        """True if the disk has a full version of the page and `patch` returns all changes since. Local to
+        this node, not replicated."""
 
     def __len__(self) -> int:
         """Return `size`, so that records of strings and of pages are measured alike."""
         return self.size
 
     def copy(self) -> Page:
-        """Return a page that can be changed while this one stays."""
+        """Return an independent copy."""
         raise NotImplementedError
 
     def plain(self) -> list[Any]:
-        """Return what `encode` writes."""
+        """Return the page as nested lists, for `encode`."""
         raise NotImplementedError
 
     def encode(self) -> bytes:
-        """Return the page as it stands on disk."""
+        """Return the page's on-disk form."""
         return _ENCODER.encode(self.plain())
 
     def begin_patch(self) -> None:
-        """Note that the disk has it as it is."""
+        """Record that the disk has the current version, so that later changes can be written as a patch."""
 
     def patch(self) -> bytes:
         """Return the changes of a page that is `patchable`."""
         raise NotImplementedError
 
     def seal(self) -> Sealed:
-        """Return what a checkpoint must write for it; the page may change again then."""
+        """Encode the page or its patch for a checkpoint, after which the page may be modified again."""
         if self.patchable:
             return Sealed(self.patch(), True, self.size)
         self.begin_patch()
@@ -114,16 +114,16 @@ class Sealed(Page):
         self.patchable = False
 
     def encode(self) -> bytes:
-        """Return what was encoded."""
+        """Return the encoded page or patch."""
         return self.data
 
     def seal(self) -> Sealed:
-        """Return itself."""
+        """Return this object, which is already encoded."""
         return self
 
 
 Value: TypeAlias = bytes | Page
-"""What a record holds: a string, or anything else."""
+"""A record's value: a string or a page."""
 
 
 def _copied(items: list[Any]) -> list[Any]:
@@ -131,7 +131,7 @@ def _copied(items: list[Any]) -> list[Any]:
 
 
 def weight(value: Any) -> int:
-    """Return the bytes of one item's value, besides `ITEM_BYTES`."""
+    """Return the size of an item's value, excluding `ITEM_BYTES`."""
     if isinstance(value, bytes):
         return len(value)
     if isinstance(value, (list, tuple)):
@@ -141,7 +141,7 @@ def weight(value: Any) -> int:
 
 @mypyc_attr(acyclic=True)
 class Leaf(Page):
-    """Items in their order. A list has no keys, a set has no values."""
+    """A B+-tree leaf. The leaves of a list have no keys, and those of a set have no values."""
 
     __slots__ = ("_edits", "_patch", "keys", "values")
 
@@ -151,33 +151,33 @@ class Leaf(Page):
         self.size = size
         self.patchable = False
         self._patch = b""
-        """Its edits, encoded one by one,"""
+        """The edits since the last full write, encoded and concatenated."""
         self._edits = 0
-        """and how many they are."""
+        """Number of edits in `_patch`."""
 
     def copy(self) -> Leaf:
-        """Return a leaf that can be changed while this one stays."""
+        """Return an independent copy."""
         keys, values = self.keys, self.values
         copy = Leaf(keys.copy() if keys else _NOTHING, values.copy() if values else _NOTHING, self.size)
         copy.patchable, copy._patch, copy._edits = self.patchable, self._patch, self._edits
         return copy
 
     def plain(self) -> list[Any]:
-        """Return what `encode` writes."""
+        """Return the page as nested lists, for `encode`."""
         return [_LEAF, self.keys, self.values]
 
     @property
     def count(self) -> int:
-        """How many items it has."""
+        """Number of items."""
         return len(self.keys) or len(self.values)
 
     @property
     def content_bytes(self) -> int:
-        """The bytes of their keys and values."""
+        """Total size of the items' keys and values."""
         return self.size - PAGE_BYTES - ITEM_BYTES * self.count
 
     def insert(self, at: int, key: bytes | None, value: Any) -> None:
-        """Insert an item. None stands for no key, or no value."""
+        """Insert an item. `key` is None for a list, and `value` is None for a set."""
         size = ITEM_BYTES
         if key is not None:
             self.keys = _inserted(self.keys, at, key)
@@ -190,7 +190,7 @@ class Leaf(Page):
             self._note([_INSERT, at, key, value], size - ITEM_BYTES)
 
     def replace(self, at: int, value: Any) -> Any:
-        """Set the value of an item; return the former one."""
+        """Set the value of an item; return the old value."""
         former, self.values[at] = self.values[at], value
         size = weight(value)
         self.size += size - weight(former)
@@ -199,7 +199,7 @@ class Leaf(Page):
         return former
 
     def delete(self, at: int, count: int) -> None:
-        """Take items away."""
+        """Delete `count` items, starting at index `at`."""
         if count == 1:
             self.size -= ITEM_BYTES + (len(self.keys.pop(at)) if self.keys else 0)
             self.size -= weight(self.values.pop(at)) if self.values else 0
@@ -218,15 +218,15 @@ class Leaf(Page):
             self._patch += _ENCODER.encode(edit)
 
     def begin_patch(self) -> None:
-        """Note that the disk has it as it is."""
+        """Record that the disk has the current version, so that later changes can be written as a patch."""
         self.patchable, self._patch, self._edits = True, b"", 0
 
     def patch(self) -> bytes:
-        """Return its edits."""
+        """Return the edits since the last full write, encoded."""
         return _ARRAY + self._edits.to_bytes(2, "big") + self._patch
 
     def take_patch(self, patch: bytes) -> None:
-        """Make the edits that `patch` has returned."""
+        """Replay the edits of an encoded patch."""
         edits = _DECODER.decode(patch)
         self.patchable = False
         for edit in edits:
@@ -255,7 +255,7 @@ def _weight_of_items(keys: list[bytes], values: list[Any]) -> int:
 
 
 def make_leaf(keys: list[bytes], values: list[Any]) -> Leaf:
-    """Return a leaf of items, measured."""
+    """Return a leaf with these items and its size computed."""
     return Leaf(keys or _NOTHING, values or _NOTHING, PAGE_BYTES + _weight_of_items(keys, values))
 
 
@@ -266,55 +266,56 @@ def empty_leaf() -> Leaf:
 
 @mypyc_attr(acyclic=True)
 class Branch(Page):
-    """What is known of the children: the first one's least key is empty, since nothing sorts before it."""
+    """An inner B+-tree node. The first child's separator key is empty, so that every key has a child."""
 
     __slots__ = ("birth", "counts", "firsts", "generation", "names", "numbers")
 
     def __init__(self, numbers: list[int], firsts: list[bytes], counts: list[int], size: int) -> None:
         self.numbers = numbers
         self.firsts = firsts
-        """No item of a child sorts before its first; empty in the tree of a list."""
+        """Separator keys: no item of a child sorts before its separator. Empty in the tree of a list."""
         self.counts = counts
         self.size = size
         self.patchable = False
         self.names: list[bytes] = []
-        """Of the children's pages, as far as they were needed. No part of the state; copies share it."""
+        """Lazily filled cache of the children's storage keys. Not replicated; shared between copies."""
         self.generation = self.birth = 0
-        """Of the collection in which they have these names."""
+        """The generation and collection for which `names` is valid."""
 
     def copy(self) -> Branch:
-        """Return a branch that can be changed while this one stays."""
+        """Return an independent copy."""
         copy = Branch(self.numbers.copy(), self.firsts.copy(), self.counts.copy(), self.size)
         copy.names, copy.generation, copy.birth = self.names, self.generation, self.birth
         copy.patchable = self.patchable
         return copy
 
     def plain(self) -> list[Any]:
-        """Return what `encode` writes."""
+        """Return the page as nested lists, for `encode`."""
         return [_BRANCH, self.numbers, self.firsts, self.counts]
 
     @property
     def count(self) -> int:
-        """How many items are below it."""
+        """Number of items in the subtree."""
         return sum(count for count in self.counts)
 
     def begin_patch(self) -> None:
-        """Note that the disk has it as it is. It stays `patchable` as long as it has the same children."""
+        """Record that the disk has the current version. A branch stays `patchable` while its children are the
+        same."""
         self.patchable = True
 
     def patch(self) -> bytes:
-        """Return its counts."""
+        """Return the children's item counts, encoded. Nothing else changes while a branch is patchable."""
         return _ENCODER.encode(self.counts)
 
     def take_patch(self, patch: bytes) -> None:
-        """Take the counts that `patch` has returned."""
+        """Load the item counts from an encoded patch."""
         self.counts = _COUNTS.decode(patch)
         if len(self.counts) != len(self.numbers):
             raise ValueError(f"{len(self.counts)} counts for {len(self.numbers)} children")
 
 
 def make_branch(numbers: list[int], firsts: list[bytes], counts: list[int]) -> Branch:
-    """Return a branch of children, measured."""
+    """Return a branch with these children and its size computed."""
     return Branch(numbers, firsts, counts, PAGE_BYTES + ITEM_BYTES * len(numbers) + sum(map(len, firsts)))
 
 
@@ -328,33 +329,33 @@ class Collection(Page):
     __slots__ = ("birth", "extra", "item_bytes", "kind", "next_number", "pages", "roots")
 
     def __init__(self, kind: int, roots: list[Node], size: int = 0) -> None:
-        """Make one, and measure it unless its size is known."""
+        """Create a collection, and compute its size unless `size` is given."""
         self.kind = kind
         self.roots = roots
-        """Of each tree; what the trees of a kind are, its module in `collections/` says."""
+        """The root of each tree. The kind's module in `kv.types` says what the trees hold."""
         self.birth = 0
-        """Names its pages; 0 until there is one. No two collections ever have the same."""
+        """Unique id in the storage keys of the collection's pages; 0 until it has a page. Never reused."""
         self.next_number = 1
-        """Number of the next page. None is used twice."""
+        """Number of the next page to be allocated. Numbers are never reused."""
         self.pages = 0
-        """How many there are."""
+        """Number of pages, not counting the roots."""
         self.item_bytes = UNKNOWN
-        """What the items of all its trees take. Counted while it has pages, if it got the first of them at
-        `features.ROBUST` or later."""
+        """Total size of the items in all trees. Tracked while the collection has pages, if it got the first
+        of them at `features.ROBUST` or later."""
         self.extra = _NOTHING
-        """What the kind keeps besides its items."""
+        """Type-specific metadata. Only streams have any."""
         self.size = size
         self.patchable = False
         if not size:
             self.measure()
 
     def measure(self) -> None:
-        """Bring `size` up to date after a root or `extra` has changed."""
+        """Recompute `size` after a root or `extra` has changed."""
         self.size = PAGE_BYTES + sum(root.size for root in self.roots)
         self.size += weight(self.extra) if self.extra else ITEM_BYTES
 
     def copy(self) -> Collection:
-        """Return a collection that can be changed while this one stays."""
+        """Return a copy with independent roots. Pages are not copied."""
         copy = Collection(self.kind, [root.copy() for root in self.roots], self.size)
         copy.birth, copy.next_number, copy.pages = self.birth, self.next_number, self.pages
         copy.item_bytes = self.item_bytes
@@ -363,19 +364,19 @@ class Collection(Page):
         return copy
 
     def plain(self) -> list[Any]:
-        """Return what `encode` writes."""
+        """Return the page as nested lists, for `encode`."""
         roots = [root.plain() for root in self.roots]
         plain = [_COLLECTION, self.kind, roots, self.birth, self.next_number, self.pages, self.extra]
         return plain if self.item_bytes == UNKNOWN else [*plain, self.item_bytes]
 
     @property
     def count(self) -> int:
-        """How many items its first tree has."""
+        """Number of items in the first tree."""
         return self.roots[0].count
 
 
 def decode_page(data: bytes) -> Page:
-    """Return the page of `Page.encode`. Raises LocalFault for anything else."""
+    """Decode a page. Raises LocalFault if it is corrupt."""
     try:
         page = _page(_DECODER.decode(data))
     except _UNREADABLE as error:
@@ -385,8 +386,7 @@ def decode_page(data: bytes) -> Page:
 
 
 def apply_patch(page: Value, patch: Value) -> Page:
-    """Change a page that was just decoded by its patch, and return it. Raises LocalFault when they don't
-    fit."""
+    """Apply a patch to a freshly decoded page and return the page. Raises LocalFault if they don't match."""
     if not isinstance(page, (Leaf, Branch)) or not isinstance(patch, bytes):
         raise LocalFault("a record that is no page of a collection has a patch")
     try:

@@ -1,12 +1,13 @@
-"""Patches on disk: what has changed in a page since it was written whole.
+"""Patches: on-disk deltas that hold a page's changes since it was last written in full.
 
-A changed element would cost a checkpoint its whole page, some forty elements, and RocksDB would merge all of
-them again and again. So a page stays on disk as it is, and a small record right behind it has all its changes
-since. When that has grown, the page is written whole again (`pages.PATCH_SHARE`). The patch stays until the
-next one replaces it; it counts only if it is of a later entry than the page.
+Without them, changing one element would rewrite its whole page of some forty elements, and RocksDB would
+compact all of those again and again. Instead the page stays on disk unchanged, and a small record directly
+after it holds all later changes. When the patch grows too large, the page is rewritten (`pages.PATCH_SHARE`).
+The old patch stays on disk until the next one replaces it; it applies only if its log index is greater than
+the page's.
 
-Each node makes its checkpoints at other entries, so patches are no part of the replicated state: whatever
-reads a base gets whole pages.
+Nodes checkpoint at different log indexes, so patches are not part of the replicated state. Readers of a
+backend always get pages with their patches applied.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from balsadb.kv.store.records import Record, decode_record, encode_record
 def read_records(
     names: Sequence[bytes], find: Callable[[Sequence[bytes]], list[bytes | None]]
 ) -> list[Record | None]:
-    """Return the records of names. `find` returns what a base has under some names, all at one moment."""
+    """Return the records of storage keys, with patches applied. `find` must read all its keys atomically."""
     pages = [place for place, name in enumerate(names) if is_page(name)]
     found = find([*names, *[patch_name(names[place]) for place in pages]] if pages else names)
     records = [None if data is None else decode_record(data) for data in found[: len(names)]]
@@ -33,8 +34,8 @@ def read_records(
 
 
 def whole_records(stored: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield names with encoded records, given all that a base has, in its order."""
-    name = data = b""  # of a page that may have a patch behind it
+    """Given a backend's sorted content, yield storage keys and encoded records with patches applied."""
+    name = data = b""  # the last page seen, whose patch may follow
     for next_name, next_data in stored:
         if name:
             if next_name == patch_name(name):

@@ -1,4 +1,4 @@
-"""A record, and how it stands in a state on disk and in a backup: revision, deadline if any, value."""
+"""A record, and its encoding on disk and in backups: revision, optional expiry time, value."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
 RECORDS_VERSION: Final = 4
-"""Newest version of the records alone, which is all that a backup takes of a state."""
+"""Newest version of the record format. A backup depends only on this, not on the state's version."""
 RECORDS_VERSION_WITHOUT_ROBUST: Final = 3
-"""The same where the members have not agreed on `features.ROBUST` yet."""
+"""The version written until the cluster reaches `features.ROBUST`."""
 RECORDS_VERSION_WITHOUT_TYPES: Final = 2
-"""The same where the members have not agreed on `features.TYPES` either."""
+"""The version written until the cluster reaches `features.TYPES`."""
 
 _REVISION: Final = struct.Struct("<QI")
 _EXPIRES: Final = 1 << 31
-"""Set in a record's position when a deadline follows; no entry has that many commands."""
+"""Flag in the position field: an expiry time follows. No entry has enough commands to reach this bit."""
 _PAGE: Final = 1 << 30
-"""Set in it when the value is a page (`kv.store.pages`) and not a string."""
+"""Flag in the position field: the value is a page (`kv.store.pages`), not a string."""
 _DEADLINE: Final = struct.Struct("<Q")
 _NUMBER_MAX: Final = 2**63 - 1
-"""No log gets that long, and no command sets a later deadline."""
+"""Upper bound of a valid log index or expiry time."""
 
 
 def deadline_of(record: Record) -> int:
@@ -40,7 +40,7 @@ def deadline_of(record: Record) -> int:
 
 
 def encode_record(record: Record) -> bytes:
-    """Return a record as it stands on disk."""
+    """Return a record's on-disk form."""
     value, position = record[0], record[2]
     if isinstance(value, Page):
         value, position = value.encode(), position | _PAGE
@@ -50,7 +50,7 @@ def encode_record(record: Record) -> bytes:
 
 
 def decode_record(data: bytes) -> Record:
-    """Return the record of `encode_record`. Raises LocalFault when it can't be one."""
+    """Decode a record. Raises LocalFault if it is corrupt."""
     if len(data) < _REVISION.size:
         raise LocalFault(f"a record of {len(data)} bytes has no revision")
     index, position = _REVISION.unpack_from(data)
@@ -71,7 +71,7 @@ def decode_record(data: bytes) -> Record:
 
 
 def decode_deadline(data: bytes) -> int:
-    """Return the deadline of an encoded record or 0, without the work of decoding its value."""
+    """Return the expiry time of an encoded record, or 0. Records without one are not decoded."""
     if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
         return 0
     return deadline_of(decode_record(data))

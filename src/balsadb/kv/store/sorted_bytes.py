@@ -1,4 +1,4 @@
-"""A sorted set of byte strings in short lists, so that a change moves a few hundred and not all."""
+"""A sorted set of byte strings, stored in chunks so that an insert moves at most a few hundred items."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ from bisect import bisect_left
 from typing import Final
 
 CHUNK_MAX: Final = 256
-"""A list of more items is split."""
+"""A chunk with more items is split."""
 _bisect: Final = bisect_left  # an imported name is looked up each time, compiled or not
 
 
 class SortedBytes:
-    """Each item once, in the order of their bytes."""
+    """A set of byte strings in sorted order."""
 
     def __init__(self) -> None:
         self._chunks: list[list[bytes]] = []
-        """None is empty."""
+        """The items, in order. No chunk is empty."""
         self._bounds: list[bytes] = []
-        """For each one but the last: its items are not behind this, and those of the next one are."""
+        """For each chunk but the last, a bound that is >= its items and < those of the next chunk."""
         self.count = 0
         self.size = 0
         """Bytes of all items."""
 
     @property
     def first(self) -> bytes:
-        """The smallest item, of at least one."""
+        """The smallest item. The set must not be empty."""
         return self._chunks[0][0]
 
     def add(self, item: bytes) -> bool:
-        """Add an item, which is likely to be among the greatest; tell whether it is new."""
+        """Add an item; tell whether it is new. Optimized for items near the end."""
         if not self._chunks:
             self._chunks.append([])
         bounds = self._bounds
@@ -47,7 +47,7 @@ class SortedBytes:
         return True
 
     def discard(self, item: bytes) -> None:
-        """Take an item away, present or not."""
+        """Remove an item if it is present."""
         if not self._chunks:
             return
         place: int = _bisect(self._bounds, item)
@@ -73,7 +73,8 @@ class SortedBytes:
         return found[:limit]
 
     def cut(self, keep: int) -> bytes:
-        """Keep this many items, fewer than there are; return the smallest of the others."""
+        """Keep only the smallest `keep` items, which must be fewer than `count`; return the first one
+        removed."""
         items = [item for chunk in self._chunks for item in chunk]
         step = CHUNK_MAX // 2
         self._chunks = [items[start : min(start + step, keep)] for start in range(0, keep, step)]

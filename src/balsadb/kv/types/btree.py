@@ -1,13 +1,13 @@
-"""Ordered items of a collection, found by key or by position: a counted B+-tree whose nodes are pages.
+"""A counted B+-tree whose nodes are pages. It holds a collection's items, found by key or by position.
 
-Every branch knows how many items are below each child. So an item's rank, the item at a rank and the item of
-a key take as many steps as the tree is high, and so does a change, which writes one leaf and, when the number
-of items changes, the branches above it.
+Every branch stores the number of items below each child. So lookup by key, lookup by position and rank each
+take one descent. So does a write, which modifies one leaf and, if the item count changes, the branches above
+it.
 
-A node that grows past `LEAF_ITEMS`, `BRANCH_ITEMS` or `NODE_BYTES` is split in the middle or, where items are
-added at an end, there: so the nodes of a queue are full. A node goes when it is empty; it is never merged
-with its neighbour, which would have to be read for that (Johnson and Shasha, "B-trees with inserts and
-deletes: why free-at-empty is better than merge-at-half").
+A node that exceeds `LEAF_ITEMS`, `BRANCH_ITEMS` or `NODE_BYTES` is split in the middle, or at the end if the
+insert was there, which keeps the nodes of a queue full. A node is freed when it is empty. It is never merged
+with a sibling, which would have to be read from disk (Johnson and Shasha, "B-trees with inserts and deletes:
+why free-at-empty is better than merge-at-half").
 """
 
 from __future__ import annotations
@@ -39,23 +39,23 @@ from balsadb.kv.store.pages import (
 from balsadb.util.compiled import mypyc_attr
 
 LEAF_ITEMS: Final = 64
-"""Items of a leaf."""
+"""Maximum number of items in a leaf."""
 BRANCH_ITEMS: Final = 128
-"""Children of a branch."""
+"""Maximum number of children of a branch."""
 NODE_BYTES: Final = 8 * 1024
-"""Size of a node with more than one item."""
+"""Maximum size of a node with more than one item."""
 _REMOVED_A_LOOK: Final = 16
-"""Items in a row whose removal counts as a look at one."""
+"""Removing this many adjacent items counts as one item read towards a script's limit."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
-"""Each time that an item has this many bytes, a look at it counts for this many more."""
+"""Reading an item counts as this many extra reads for every `_LARGE_BYTES` of its size."""
 ROOT: Final = b""
-"""Stands for the name of the root, which is no page."""
+"""Used as the storage key of the root, which is stored in the collection and not as a page."""
 
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3
-"""Changes of items among the effects of an entry (`kv.state.checksum`)."""
+"""Tags of item changes in an entry's effects (`kv.state.checksum`)."""
 
 
 class _Absent:
@@ -63,7 +63,7 @@ class _Absent:
 
 
 ABSENT: Final = _Absent()
-"""What a tree answers where there is no such item; a member of a set has the value None."""
+"""Returned for a missing item. None can't be used, because it is the value of a set's member."""
 
 # An imported name is looked up each time, compiled or not.
 _left: Final = bisect_left
@@ -71,17 +71,18 @@ _right: Final = bisect_right
 _UNKNOWN: Final = UNKNOWN
 
 _Path = list[tuple[bytes, int]]
-"""From the root on: the name of each branch, and which child comes next."""
+"""A path from the root: each branch's storage key, and the index of the child that was taken."""
 
 
 def looks_at(size: int) -> int:
-    """Return what a look at a key or value of a size counts for in a script."""
+    """Return how many item reads a key or value of this size counts as towards a script's limit."""
     return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
 
 
 @mypyc_attr(acyclic=True, free_list_len=1)  # each command makes one
 class Tree:
-    """One tree of a collection. Before a change the collection must have come from `Keyspace.own`."""
+    """One B+-tree of a collection. To modify it, the collection must have been obtained for writing from the
+    `Keyspace`."""
 
     __slots__ = ("_collection", "_space", "_which")
 
@@ -97,7 +98,7 @@ class Tree:
     # ----------------------------------------------------------------- looking
 
     def get(self, key: bytes) -> Any:
-        """Return the value of a key, or ABSENT. That of a set's member is None."""
+        """Return the value of a key, or ABSENT. A set's members have the value None."""
         self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
@@ -120,7 +121,7 @@ class Tree:
         return before + _left(node.keys, key)
 
     def at(self, position: int) -> tuple[bytes, Any]:
-        """Return key and value of the item at a position that there is; the key of a list's item is empty."""
+        """Return key and value of the item at a valid position. A list's items have an empty key."""
         self._space.tree_looked += 1
         leaf, at = self._find(position)
         return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
@@ -128,7 +129,7 @@ class Tree:
     def chunks(self, start: int, count: int) -> Iterator[tuple[list[bytes], list[Any]]]:
         """Yield keys and values of up to `count` items from a position on, those of one leaf at a time.
 
-        The caller tells `count_looked` what it has needed.
+        The caller must report the items that it used to `count_looked`.
         """
         count = min(count, len(self) - start)
         while count > 0:
@@ -141,27 +142,29 @@ class Tree:
             count -= taken
 
     def count_looked(self, count: int) -> None:
-        """Count items towards a script's limit, by a number that does not depend on pages."""
+        """Count item reads towards a script's limit. `count` must not depend on the page layout."""
         self._space.tree_looked += count
 
     def all_keys(self, start: int, count: int) -> list[bytes]:
-        """Return the keys of items from a position on, however large the items are."""
+        """Return the keys of up to `count` items from `start` on, without a limit on their size."""
         self.count_looked(max(0, min(count, len(self) - start)))
         return [key for keys, _ in self.chunks(start, count) for key in keys]
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
-        """Return the keys of items from a position on. Raises CommandFailed when no reply could hold the
-        items."""
+        """Return the keys of items from `start` on. Raises CommandFailed if the items exceed the reply
+        limit."""
         return self._range(start, count, False)[0]
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
-        """Return their values in the same way."""
+        """Return the values of items from `start` on. Raises CommandFailed if the items exceed the reply
+        limit."""
         return self._range(start, count, False)[1]
 
     def item_range(
         self, start: int = 0, count: int | None = None, *, partly: bool = False
     ) -> list[tuple[bytes, Any]]:
-        """Return keys with values in the same way, or `partly`: as many as a reply holds, at least one."""
+        """Return (key, value) pairs from `start` on. If they exceed the reply limit, raise CommandFailed, or
+        with `partly` return as many as fit, and at least one."""
         keys, values = self._range(start, count, partly)
         return list(zip(keys, values or [None] * len(keys), strict=True))
 
@@ -178,7 +181,7 @@ class Tree:
             if size > REPLY_BYTES_MAX and taken:
                 if partly:
                     break
-                raise CommandFailed(REPLY_TOO_LONG)  # before all of it has come into memory
+                raise CommandFailed(REPLY_TOO_LONG)  # before the whole range is loaded into memory
             if leaf.size > _LARGE_BYTES:
                 parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
                 self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
@@ -201,8 +204,8 @@ class Tree:
         return node, position
 
     def look_ahead(self, key: bytes) -> Leaf | bytes:
-        """Return the leaf where a key belongs, or the name of the first page on the way that is not in
-        memory."""
+        """For prefetching: return a key's leaf, or the storage key of the first uncached page on the path to
+        it."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             name = self._child(node, _right(node.firsts, key) - 1)
@@ -213,7 +216,7 @@ class Tree:
         return node
 
     def look_ahead_at(self, position: int) -> tuple[Leaf | bytes, int]:
-        """Do the same for the item at a position that there is; also return its position in the leaf."""
+        """Like `look_ahead`, for the item at a valid position. Also return the item's index in the leaf."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             place = 0
@@ -230,7 +233,7 @@ class Tree:
     # ---------------------------------------------------------------- changing
 
     def put(self, key: bytes, value: Any) -> Any:
-        """Set the value of a key; return the former one, or ABSENT. An equal number stays as it is."""
+        """Set the value of a key; return the old value, or ABSENT. Setting an equal float writes nothing."""
         self._space.effects.append((_PUT, key, value))
         path, name, leaf = self._path_to(key)
         at = _left(leaf.keys, key)
@@ -252,7 +255,7 @@ class Tree:
         return True
 
     def pop(self, key: bytes) -> Any:
-        """Take a key away; return its value, or ABSENT when there is no such key."""
+        """Remove a key; return its value, or ABSENT."""
         path, name, leaf = self._path_to(key)
         at = _left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
@@ -263,31 +266,31 @@ class Tree:
         return value
 
     def insert(self, position: int, value: Any) -> None:
-        """Insert an item of a list before the one at a position, or behind the last one."""
+        """Insert a list item before `position`, which may be the length of the list."""
         self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
         self._space.effects.append((_INSERT, position, value))
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
-        """Set the value of the item at a position; return the former one."""
+        """Set the value of the item at a position; return the old value."""
         self._space.tree_looked += 1
         path, name, _, at = self._path_at(position)
         self._space.effects.append((_PUT, position, value))
         return self._replace(path, name, at, value)
 
     def take(self, position: int) -> Any:
-        """Take the item at a position away; return its value."""
+        """Remove the item at a position; return its value."""
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
         self._space.tree_looked += 1
-        self._space.legacy_looked += 1 + len(path)  # a look at it, and another one to remove it
+        self._space.legacy_looked += 1 + len(path)  # one descent to read it and one to remove it
         self._space.effects.append((_REMOVE, position, 1))
         self._cut_out(path, name, at, 1)
         return value
 
     def remove(self, position: int, count: int = 1) -> None:
-        """Take items away, from a position on."""
+        """Remove `count` items, starting at a position."""
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
         self._space.effects.append((_REMOVE, position, count))
         while count > 0:
@@ -323,7 +326,7 @@ class Tree:
         return path, name, node, position
 
     def _insert(self, path: _Path, name: bytes, at: int, key: bytes | None, value: Any) -> None:
-        """Insert an item into a leaf. None stands for no key, or no value."""
+        """Insert an item into a leaf. `key` is None for a list, and `value` is None for a set."""
         leaf = self._own_leaf(name)
         size, patchable = leaf.size, leaf.patchable
         leaf.insert(at, key, value)
@@ -343,7 +346,7 @@ class Tree:
         return former
 
     def _cut_out(self, path: _Path, name: bytes, at: int, count: int) -> None:
-        """Take some items out of a leaf, and the nodes that are empty then."""
+        """Remove items from a leaf, and free the nodes that become empty."""
         leaf = self._own_leaf(name)
         size, patchable = leaf.size, leaf.patchable
         leaf.delete(at, count)
@@ -354,7 +357,7 @@ class Tree:
             self._prune(path, name)
 
     def _prune(self, path: _Path, name: bytes) -> None:
-        """Take away an empty node, and each branch above it that has no other child."""
+        """Free an empty node, and every ancestor that has no other child."""
         while True:
             self._drop(name)
             name, place = path.pop()
@@ -373,7 +376,7 @@ class Tree:
             self._lower(branch)
 
     def _lower(self, root: Branch) -> None:
-        """Put the only child in the place of the root, unless it would soon be split again."""
+        """Replace the root by its only child, unless that is so full that it would soon be split again."""
         if not root.numbers:
             self._set_root(empty_leaf())
         elif len(root.numbers) == 1:
@@ -385,7 +388,7 @@ class Tree:
                 self._set_root(child.copy())
 
     def _split(self, path: _Path, name: bytes, at: int) -> None:
-        """Split a node that has grown too large, where an item or a child was inserted at `at`."""
+        """Split an overfull node. `at` is where the last item or child was inserted."""
         while True:
             node = self._own(name)
             count = len(node.numbers) if isinstance(node, Branch) else node.count
@@ -418,7 +421,8 @@ class Tree:
         return page_name(self._space.generation, self._collection.birth, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
-        """Return the name of a child. It is kept, because a new one must be hashed and compared."""
+        """Return a child's storage key. It is cached, because a new bytes object must be hashed and
+        compared."""
         generation, birth = self._space.generation, self._collection.birth
         if not branch.names or branch.generation != generation or branch.birth != birth:
             branch.names, branch.generation, branch.birth = [b""] * len(branch.numbers), generation, birth
@@ -430,7 +434,7 @@ class Tree:
     def _page(self, name: bytes) -> Node:
         self._space.legacy_looked += 1
         page = self._space.page(name)
-        if isinstance(page, (Leaf, Branch)):  # compiled, a union here is made anew each time
+        if isinstance(page, (Leaf, Branch)):  # a tuple: compiled code rebuilds a union on each call
             return page
         raise InvariantError(f"page {name!r} of collection {self._collection.birth} is missing")
 
@@ -453,7 +457,8 @@ class Tree:
         return node
 
     def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
-        """Note that a leaf has changed, which had a size, and was `patchable` or not."""
+        """Update the size accounting after a leaf was edited. `size` and `patchable` are its values
+        before."""
         if self._collection.item_bytes != _UNKNOWN:
             self._collection.item_bytes += leaf.size - size
         if not name:
@@ -472,7 +477,7 @@ class Tree:
         node.patchable = False
 
     def _add(self, node: Node) -> int:
-        """Give a new page to a node; return its number."""
+        """Store a node as a new page; return its page number."""
         collection = self._collection
         if not collection.birth:
             collection.birth = self._space.bear()
@@ -494,7 +499,7 @@ class Tree:
 
 
 def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:
-    """Return both halves of a node, and before which key the second begins; None in the tree of a list."""
+    """Return both halves of a node and the separator key between them, which is None in a list's tree."""
     if isinstance(node, Leaf):
         keys, values = node.keys, node.values
         left = make_leaf(keys[:middle], values[:middle])
@@ -508,9 +513,9 @@ def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:
 
 
 def _shortest_between(lower: bytes, upper: bytes) -> bytes:
-    """Return the shortest beginning of `upper` that sorts behind `lower`: a member may have megabytes."""
+    """Return the shortest prefix of `upper` that sorts after `lower`. Members may be megabytes long."""
     low, high = 0, min(len(lower), len(upper))
-    while low < high:  # the length of what both begin with
+    while low < high:  # binary search for the length of the common prefix
         middle = (low + high + 1) // 2
         if lower[:middle] == upper[:middle]:
             low = middle

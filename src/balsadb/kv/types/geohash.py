@@ -1,9 +1,9 @@
-"""Places on the earth as scores of a sorted set.
+"""Geohashes: coordinates encoded as the scores of a sorted set.
 
-A place is the number of its cell: both coordinates cut into 2^26 parts, and the bits of their numbers by
-turns, longitude first. So a larger cell, of fewer bits, is one range of scores. A search looks at the cell of
-its middle and the eight around it, which are chosen large enough. All as in Redis, with the order in which
-cells come.
+Longitude and latitude are each quantized to 26 bits, and the bits are interleaved, longitude first. So a
+larger cell, with fewer bits, is one contiguous range of scores. A search scans the cell of its center and the
+eight neighbors, at a cell size that covers the search area. All of this matches Redis, including the order in
+which the cells are scanned.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from balsadb.kv.types.sphere import EARTH_RADIUS_M, cosine, degrees, distance, l
 
 LONGITUDE_MAX: Final = 180.0
 LATITUDE_MAX: Final = 85.05112878
-"""Of the maps that most web pages show."""
+"""The limit of the Web Mercator projection."""
 _STEPS: Final = 26
 _MERCATOR_MAX: Final = 20037726.37
 _STEEP_DEGREES: Final = (66.0, 80.0)
-"""Latitudes behind which cells are so narrow that larger ones are looked at."""
+"""Beyond each of these latitudes, cells are so narrow that a search uses the next larger size."""
 _AROUND: Final[tuple[tuple[int, int], ...]] = (
     (0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1),
 )  # fmt: skip
-"""Steps east and north from the cell in the middle, in the order in which Redis looks."""
+"""(east, north) offsets from the center cell, in the order in which Redis scans them."""
 _BASE32: Final = b"0123456789bcdefghjkmnpqrstuvwxyz"
 
 Place = tuple[float, float]
@@ -31,7 +31,7 @@ Place = tuple[float, float]
 
 
 def _spread(number: int) -> int:
-    """Return the 32 bits of a number with a gap behind each."""
+    """Spread the 32 bits of a number over the even bit positions."""
     number = (number | number << 16) & 0x0000FFFF0000FFFF
     number = (number | number << 8) & 0x00FF00FF00FF00FF
     number = (number | number << 4) & 0x0F0F0F0F0F0F0F0F
@@ -40,7 +40,7 @@ def _spread(number: int) -> int:
 
 
 def _gather(bits: int) -> int:
-    """Undo `_spread`, whatever stands in the gaps."""
+    """Undo `_spread`, ignoring the odd bits."""
     bits &= 0x5555555555555555
     bits = (bits | bits >> 1) & 0x3333333333333333
     bits = (bits | bits >> 2) & 0x0F0F0F0F0F0F0F0F
@@ -54,7 +54,7 @@ def _number(cell: tuple[int, int]) -> int:
 
 
 def _cell(place: Place, steps: int, latitude_max: float) -> tuple[int, int]:
-    """Return column and row of a place where both coordinates are cut into 2^steps parts."""
+    """Return the column and row of a point in a grid of 2^steps by 2^steps cells."""
     across = (place[0] + LONGITUDE_MAX) / (2 * LONGITUDE_MAX)
     up = (place[1] + latitude_max) / (2 * latitude_max)
     return int(across * (1 << steps)), int(up * (1 << steps))
@@ -66,18 +66,18 @@ def _edge(number: int, steps: int, most: float) -> float:
 
 
 def score_of(place: Place) -> int:
-    """Return the score that stands for a place."""
+    """Return the score that encodes a point."""
     return _number(_cell(place, _STEPS, LATITUDE_MAX))
 
 
 def whole_score(score: float) -> int:
-    """Return a score as an integer of 64 bits, whatever ZADD made it."""
+    """Convert a score to a 64-bit integer. ZADD may have set it to any float."""
     return int(score) if abs(score) < 2.0**63 else -(2**63)
 
 
 def place_of(score: float) -> Place:
-    """Return the middle of the cell that a score stands for."""
-    bits = whole_score(score) if score < 2.0**63 else 0  # as the usual processors have it
+    """Return the center of the cell that a score encodes."""
+    bits = whole_score(score) if score < 2.0**63 else 0  # what the cast in C gives on common CPUs
     column, row = _gather(bits >> 1), _gather(bits)
     longitude = (_edge(column, _STEPS, LONGITUDE_MAX) + _edge(column + 1, _STEPS, LONGITUDE_MAX)) / 2
     latitude = (_edge(row, _STEPS, LATITUDE_MAX) + _edge(row + 1, _STEPS, LATITUDE_MAX)) / 2
@@ -85,24 +85,24 @@ def place_of(score: float) -> Place:
 
 
 def name_of(place: Place) -> bytes:
-    """Return a place as other programs write it: 11 letters, which begin alike for places near each other."""
+    """Return the standard 11-character geohash string of a point."""
     bits = _number(_cell(place, _STEPS, 90.0))
     return bytes([_BASE32[bits >> shift & 31] for shift in range(47, 0, -5)]) + b"0"
 
 
 class Area:
-    """What a search is for: all within a distance, or in a box."""
+    """A search area: a circle or a box."""
 
     __slots__ = ("height", "middle", "radius", "width")
 
     def __init__(self, middle: Place, width: float, height: float = -1.0) -> None:
-        """In meters; without a height the width is the radius of a circle."""
+        """Sizes are in meters. Without a height, `width` is the radius of a circle."""
         self.middle = middle
         self.width, self.height = width, height
         self.radius = width if height < 0 else sqrt((width / 2) * (width / 2) + (height / 2) * (height / 2))
 
     def distance(self, place: Place) -> float | None:
-        """Return how far a place is from the middle; None where it is outside."""
+        """Return a point's distance from the center, or None if it is outside the area."""
         longitude, latitude = self.middle
         if self.height >= 0:
             if latitude_distance(place[1], latitude) > self.height / 2:
@@ -113,7 +113,7 @@ class Area:
         return None if self.height < 0 and found > self.radius else found
 
     def ranges(self) -> list[tuple[int, int]]:
-        """Return the first score and that behind the last, of each cell to look at."""
+        """Return the half-open score range of each cell to scan."""
         steps = self._steps()
         if steps > 1 and not self._is_covered(steps):
             steps -= 1
@@ -138,7 +138,7 @@ class Area:
         return [(cell << shift, cell + 1 << shift) for cell in dict.fromkeys(cells)]
 
     def _steps(self) -> int:
-        """Return into how many parts, as a power of two, the map is cut so that nine cells cover the area."""
+        """Return the grid precision, in bits per coordinate, at which nine cells cover the area."""
         if not self.radius:
             return _STEPS
         steps, reach = -1, self.radius
@@ -158,7 +158,7 @@ class Area:
         return longitude - aside, latitude - up, longitude + aside, latitude + up
 
     def _is_covered(self, steps: int) -> bool:
-        """Tell whether the cells around the middle reach as far as the area does."""
+        """Tell whether the center cell and its neighbors cover the whole area."""
         west, south, east, north = self._bounds()
         column, row = _cell(self.middle, steps, LATITUDE_MAX)
         parts = 1 << steps

@@ -1,9 +1,10 @@
-"""A hash: fields with values, in the order of the fields' bytes.
+"""The hash type: fields with values, sorted by field.
 
-The first tree has the fields. A field that expires has `[value, deadline]` in the place of its value; and the
-second tree, which exists as soon as a field has ever expired, has a key for each of them: the deadline, 8
-big endian, and the field. What is due by log time is absent, removed or not (rule S6). The key has a hint at
-each of these moments, and `take_due` removes what is due then.
+The first tree maps fields to values. A field with a TTL is stored as `[value, expiry time]`. The second tree
+exists once any field has had a TTL, and has one key per such field: the expiry time (8 bytes, big endian)
+followed by the field. A field that has expired by log time is treated as absent, even if it is not deleted
+yet (rule S6). The expiry index has an entry for the hash at these times, when `take_due` deletes the expired
+fields.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
 from balsadb.kv.types.btree import ABSENT, Tree
 
 FIELDS, DEADLINES = 0, 1
-"""Which tree is which."""
+"""Indexes of the two trees in `Collection.roots`."""
 _DEADLINE: Final = struct.Struct(">Q")
 
 
 class Hash:
-    """One hash, as it is by log time."""
+    """A view of one hash that hides the fields that have expired by log time."""
 
     __slots__ = ("_collection", "_space", "tree")
 
@@ -36,7 +37,7 @@ class Hash:
         return len(self._collection.roots) > DEADLINES
 
     def __len__(self) -> int:
-        """Return how many fields are there."""
+        """Return the number of fields that have not expired."""
         due = 0
         if self.expires:
             due = Tree(self._space, self._collection, DEADLINES).rank(
@@ -70,7 +71,7 @@ class Hash:
         return [(field, value) for field, found in items if (value := self._value(found)) is not None]
 
     def put(self, field: bytes, value: bytes, deadline_ms: int = 0) -> bool:
-        """Set a field, which expires at a deadline or never; tell whether it is new."""
+        """Set a field, with an expiry time unless that is 0; tell whether the field is new."""
         former = self.tree.put(field, [value, deadline_ms] if deadline_ms else value)
         new = self._value(former) is None
         if type(former) is list:
@@ -83,14 +84,14 @@ class Hash:
         return new
 
     def pop(self, field: bytes) -> bytes | None:
-        """Take a field away; return its value, or None when it was not there."""
+        """Delete a field; return its value, or None if it did not exist."""
         former = self.tree.pop(field)
         if type(former) is list:
             Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
         return self._value(former)
 
     def take_due(self, now_ms: int, limit: int) -> int:
-        """Remove up to `limit` fields that are due; return the next deadline, or 0 when there is none."""
+        """Delete up to `limit` expired fields; return the next expiry time, or 0 if there is none."""
         due = Tree(self._space, self._collection, DEADLINES)
         for key, _ in due.item_range(0, min(limit, due.rank(_DEADLINE.pack(now_ms + 1))), partly=True):
             self.tree.pop(key[_DEADLINE.size :])

@@ -1,15 +1,15 @@
-"""Counting different elements in 12 KiB at most, whatever their number: HyperLogLog as Redis has it.
+"""Redis-compatible HyperLogLog: estimates the number of distinct elements in at most 12 KiB.
 
-The value is a string with Redis' own layout, so that sketches can be copied from there: a header of 16 bytes,
-and 16,384 registers. *Dense* they have 6 bits each. *Sparse* they are runs of equal ones, which is what a
-sketch of few elements is stored as:
+The value is a string in Redis' own layout, so that sketches can be copied from Redis: a 16-byte header and
+16,384 registers. The *dense* encoding has 6 bits per register. The *sparse* encoding, used for sketches of
+few elements, is run-length encoded:
 
     00nnnnnn            n+1 registers are 0
-    01nnnnnn nnnnnnnn   the same for more
+    01nnnnnn nnnnnnnn   n+1 registers are 0, for longer runs
     1vvvvvnn            n+1 registers are v+1
 
-The hash is MurmurHash64A, and the count is estimated as in Ertl's "New cardinality estimation algorithms
-for HyperLogLog sketches" (2017), so that numbers are the same as there.
+The hash is MurmurHash64A, and the estimator is that of Ertl's "New cardinality estimation algorithms for
+HyperLogLog sketches" (2017), so the counts equal those of Redis.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _HEADER_BYTES: Final = 16
 _DENSE: Final = b"HYLL\x00"
 _SPARSE: Final = b"HYLL\x01"
 _NOT_COUNTED: Final = b"\x00" * 10 + b"\x80"
-"""The rest of a header: there is no cached count."""
+"""The rest of the header, with the cached cardinality flagged as invalid."""
 _DENSE_BYTES: Final = _HEADER_BYTES + REGISTERS * 6 // 8
 _SPARSE_BYTES_MAX: Final = 3_000
 _SPARSE_RANK_MAX: Final = 32
@@ -53,7 +53,7 @@ def registers_of(value: bytes | None) -> bytearray | None:
 
 
 def sketch_of(registers: bytearray) -> bytes:
-    """Return the string of a sketch."""
+    """Encode registers as a sketch, sparse if possible."""
     if REGISTERS - registers.count(0) < _SPARSE_BYTES_MAX and max(registers) <= _SPARSE_RANK_MAX:
         runs = _compress(registers)
         if len(runs) + _HEADER_BYTES <= _SPARSE_BYTES_MAX:
@@ -106,13 +106,13 @@ _RIGHT: Final[dict[int, bytes]] = {shift: _table(-shift) for shift in (2, 4, 6)}
 
 
 def _either(one: bytes | bytearray, other: bytes | bytearray) -> bytes:
-    """Return the bits that any of two strings of a length has."""
+    """Return the bitwise OR of two strings of equal length."""
     both = int.from_bytes(one, "little") | int.from_bytes(other, "little")
     return both.to_bytes(len(one), "little")
 
 
 def _unpack(value: bytes) -> bytearray:
-    """Make four registers of every three bytes, all first ones at once and so on."""
+    """Unpack four 6-bit registers from every three bytes, with bulk operations on strided slices."""
     first, second, third = [value[_HEADER_BYTES + place :: 3] for place in range(3)]
     registers = bytearray(REGISTERS)
     registers[0::4] = first.translate(_LEFT_6[0])
@@ -143,13 +143,13 @@ def add(registers: bytearray, element: bytes) -> bool:
 
 
 def estimate(registers: bytearray) -> int:
-    """Return about how many different elements were counted."""
+    """Return the estimated number of distinct elements."""
     counts = [registers.count(rank) for rank in range(64)]
     total = REGISTERS * _tau((REGISTERS - counts[_RANKS + 1]) / REGISTERS)
     for rank in range(_RANKS, 0, -1):
         total = 0.5 * (total + counts[rank])
     total += REGISTERS * _sigma(counts[0] / REGISTERS)
-    if not total:  # every register is full: only a string that was SET has that
+    if not total:  # all registers are saturated, which only a string made by SET can be
         return INTEGER_MAX
     return math.floor(_ALPHA * REGISTERS * REGISTERS / total + 0.5)
 

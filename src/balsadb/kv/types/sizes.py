@@ -1,7 +1,7 @@
 """How many bytes a collection takes with all its items, for MEMORY USAGE.
 
-Nearly all collections know it (`Collection.item_bytes`). Of one that has had pages since before
-`features.ROBUST`, it is estimated from some leaves, which all replicas choose alike.
+Almost all collections track their size (`Collection.item_bytes`). For one that has had pages since before
+`features.ROBUST`, it is estimated from a sample of leaves that is the same on all replicas.
 """
 
 from __future__ import annotations
@@ -15,14 +15,15 @@ from balsadb.kv.store.pages import PAGE_BYTES, UNKNOWN, Branch, Collection, Leaf
 
 LEAVES_MIN: Final = 16
 LEAVES_MAX: Final = 1_024
-"""Leaves that an estimate may be asked to read."""
+"""Bounds of the sample size, in leaves."""
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Past this it reads one more leaf below each branch that it has begun, and in each further tree."""
+"""Read budget of an estimate. Once it is used up, only one more leaf is read below each branch in progress,
+and in each remaining tree."""
 _LOOKS_A_LEAF: Final = 16
 
 
 def size_of(space: RecordSpace, collection: Collection, leaves: int) -> int:
-    """Return the bytes of a collection; an estimate reads up to about as many `leaves`."""
+    """Return the size of a collection in bytes. An estimate reads at most about `leaves` leaves."""
     besides = collection.size - sum(root.size - PAGE_BYTES for root in collection.roots)
     if collection.item_bytes != UNKNOWN:
         return besides + collection.item_bytes
@@ -33,7 +34,7 @@ def size_of(space: RecordSpace, collection: Collection, leaves: int) -> int:
 
 
 class _Sampler:
-    """Reads some pages of one collection."""
+    """Estimates a collection's size from a sample of its pages."""
 
     def __init__(self, space: RecordSpace, collection: Collection) -> None:
         self._space = space
@@ -41,10 +42,11 @@ class _Sampler:
         self._room = READ_BYTES_MAX
 
     def estimate(self, node: Node, leaves: int) -> int:
-        """Return what the items below a node take.
+        """Estimate the size of the items below a node.
 
-        A large item fills a leaf, so children with few items may have most of the bytes. Half of the reads go
-        to those, each of which stands for itself alone; the others are spread evenly over the rest.
+        A large item fills a leaf by itself, so the children with the fewest items may hold most of the bytes.
+        Half of the reads go to those children, which are not extrapolated. The other half samples the rest
+        evenly.
         """
         if isinstance(node, Leaf):
             return node.size - PAGE_BYTES

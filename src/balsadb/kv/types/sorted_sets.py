@@ -1,7 +1,7 @@
 """A sorted set: members with scores, found by member and by rank.
 
-The first tree has the members with their scores. The second has no values: its keys are a score, in 8
-bytes that sort as it does, and the member behind it (`scores`).
+The first tree maps members to scores. The second orders them by rank and has no values: each key is the
+score, in 8 order-preserving bytes (`kv.protocol.scores`), followed by the member.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ class SortedSet:
         return None if found is ABSENT else found
 
     def rank(self, member: bytes) -> int | None:
-        """Return how many members sort before one, or None."""
+        """Return the rank of a member, or None."""
         score = self.score(member)
         return None if score is None else self.ranks.rank(score_prefix(score) + member)
 
     def put(self, member: bytes, score: float) -> float | None:
-        """Set the score of a member; return the former one, or None."""
+        """Set the score of a member; return the old score, or None."""
         former = self.members.put(member, score)
         if former is ABSENT:
             self.ranks.add(score_prefix(score) + member)
@@ -52,7 +52,7 @@ class SortedSet:
         return former  # type: ignore[no-any-return]
 
     def pop(self, member: bytes) -> float | None:
-        """Take a member away; return its score, or None."""
+        """Remove a member; return its score, or None."""
         former = self.members.pop(member)
         if former is ABSENT:
             return None
@@ -60,20 +60,20 @@ class SortedSet:
         return former  # type: ignore[no-any-return]
 
     def cut_out(self, start: int, found: list[tuple[bytes, float]]) -> None:
-        """Take the members away that `by_rank` has found from a rank on."""
+        """Remove the members that `by_rank` returned for the same `start`."""
         self.ranks.remove(start, len(found))
         for member, _ in found:
             self.members.pop(member)
 
     def names_by_rank(self, start: int, count: int) -> list[bytes]:
-        """Return the members of some ranks."""
+        """Return up to `count` members from rank `start` on."""
         return [key[SCORE_BYTES:] for key in self.ranks.key_range(start, count)]
 
     def by_rank(self, start: int, count: int) -> list[tuple[bytes, float]]:
-        """Return the members of some ranks with their scores."""
+        """Return up to `count` members from rank `start` on, with their scores."""
         return [(key[SCORE_BYTES:], score_of(key)) for key in self.ranks.key_range(start, count)]
 
     def below(self, score: float, included: bool) -> int:
-        """Return how many members have a lower score, or the same where that is included."""
+        """Return how many members have a lower score, or with `included` a lower or equal one."""
         prefix = score_prefix(score)
         return self.ranks.rank(end_of(prefix) if included else prefix)

@@ -1,12 +1,12 @@
-"""Distances on the earth, the same to the last bit on every machine.
+"""Great-circle distances that are bit-identical on every machine.
 
-Which members a search finds, and with STOREDIST their scores, become part of the state, also by way of
-scripts and of replies that a session keeps. `math.sin` and its like may differ by a unit in the last place
-between C libraries, and replicas with them. So here they are made of additions, multiplications, divisions
-and square roots, whose results IEEE 754 fixes (rule S4). The compiled package is built with
-`-ffp-contract=off`, or a processor might round a product and a sum only once.
+The members that a search finds, and with STOREDIST their scores, become replicated state, also through
+scripts and the replies that sessions keep. `math.sin` and similar functions may differ by one ulp between C
+libraries, which would make replicas diverge. So they are built here from addition, multiplication, division
+and square root, whose results IEEE 754 fixes (rule S4). The compiled package uses `-ffp-contract=off` to
+prevent fused multiply-add.
 
-They are within some units in the last place of what Redis calculates, in whose formulas they stand.
+The formulas are those of Redis, and the results are within a few ulps of Redis' results.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from math import factorial, sqrt
 from typing import Final
 
 EARTH_RADIUS_M: Final = 6372797.560856
-"""The quadratic mean for WGS 84, as Redis has it."""
+"""The quadratic mean radius for WGS 84, as in Redis."""
 _DEGREE: Final = 3.141592653589793 / 180.0
 _HALF_PI: Final = 1.5707963267948966
 _HALF_PI_HEAD: Final = 1.5707963267341256
-"""Its first 33 bits, so that small multiples are exact."""
+"""The first 33 bits of pi/2, so that small multiples are exact."""
 _HALF_PI_TAIL: Final = 6.077100506506192e-11
 
 _SINE: Final[tuple[float, ...]] = tuple([(-1) ** n / factorial(2 * n + 1) for n in range(8, 0, -1)])
@@ -27,7 +27,7 @@ _COSINE: Final[tuple[float, ...]] = tuple([(-1) ** n / factorial(2 * n) for n in
 _ARCSINE: Final[tuple[float, ...]] = tuple(
     [factorial(2 * n) / (4**n * factorial(n) ** 2 * (2 * n + 1)) for n in range(24, 0, -1)]
 )
-"""Taylor's coefficients of x^3, x^4 and x^3 on, the last first."""
+"""Taylor coefficients, highest order first, down to x^3 (sine, arcsine) or x^4 (cosine)."""
 
 
 def _series(coefficients: tuple[float, ...], square: float) -> float:
@@ -38,7 +38,7 @@ def _series(coefficients: tuple[float, ...], square: float) -> float:
 
 
 def _wave(angle: float, quarters: int) -> float:
-    """Return the sine of an angle up to a full turn and some quarters of one."""
+    """Return sin(angle + quarters * pi/2), for an angle of at most 2 pi."""
     turned = int(angle / _HALF_PI + (0.5 if angle >= 0 else -0.5))
     rest = (angle - turned * _HALF_PI_HEAD) - turned * _HALF_PI_TAIL
     square = rest * rest
@@ -63,7 +63,7 @@ def cosine(angle: float) -> float:
 
 
 def arcsine(value: float) -> float:
-    """Return the angle between 0 and a quarter of a turn that has a sine."""
+    """Return the arcsine of a value from 0 to 1."""
     if value > 0.5:
         return _HALF_PI - 2.0 * arcsine(sqrt(max(0.0, 0.5 * (1.0 - value))))
     square = value * value
@@ -81,12 +81,12 @@ def degrees(radians: float) -> float:
 
 
 def latitude_distance(latitude: float, other: float) -> float:
-    """Return the way between two latitudes in meters."""
+    """Return the distance between two latitudes in meters."""
     return EARTH_RADIUS_M * abs(radians(other) - radians(latitude))
 
 
 def distance(longitude: float, latitude: float, other_longitude: float, other_latitude: float) -> float:
-    """Return the way between two places in meters, by the haversine formula."""
+    """Return the distance between two points in meters, by the haversine formula."""
     across = sine((radians(other_longitude) - radians(longitude)) / 2)
     if across == 0.0:
         return latitude_distance(latitude, other_latitude)

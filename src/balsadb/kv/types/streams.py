@@ -1,8 +1,8 @@
-"""A stream: entries by their ids, and groups of consumers that share them.
+"""The stream type: entries by id, and consumer groups.
 
-An id is two numbers of 64 bits, kept as 16 bytes that sort as it does. The first tree has the entries,
-whose value is a list of fields and values in turn. Each group has two trees more: what is pending by id, with
-`[consumer, when delivered, how often]`, and the same ids behind the name of their consumer.
+An id is two 64-bit numbers, stored as 16 order-preserving bytes. The first tree maps ids to flat lists of
+fields and values. Each group has two more trees: its pending entries list (PEL), which maps ids to
+`[consumer, delivery time, delivery count]`, and an index of the same ids by consumer.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ _ID: Final = struct.Struct(">QQ")
 _LENGTH: Final = struct.Struct(">I")
 PART_MAX: Final = 2**64 - 1
 NODE_ENTRIES: Final = 100
-"""Entries that Redis keeps in a node of its tree. Approximate trimming removes whole nodes."""
+"""Entries per node of Redis' radix tree. Approximate trimming removes whole nodes."""
 _NAMES_A_LOOK: Final = 16
-"""Groups or consumers whose names are compared in the time of a look at an item."""
+"""Comparing this many group or consumer names counts as one item read towards a script's limit."""
 FIRST: Final = bytes(_ID.size)
 LAST: Final = b"\xff" * _ID.size
 
 Entry = tuple[bytes, list[bytes]]
-"""Id, and fields with values."""
+"""An entry's id, and its flat list of fields and values."""
 
 _LAST, _DELETED, _ADDED, _GROUPS = range(4)
 """Places in `Collection.extra`: newest id, greatest id deleted, entries ever added, groups."""
@@ -40,7 +40,7 @@ WHO, SEEN, ACTIVE, PENDING = range(4)
 
 
 def make_id(millis: int, number: int) -> bytes:
-    """Return an id."""
+    """Pack two numbers into an id."""
     return _ID.pack(millis, number)
 
 
@@ -56,7 +56,7 @@ def show_id(id: bytes) -> bytes:
 
 
 def parse_id(text: bytes, missing: int) -> bytes | None:
-    """Return the id of a text, whose second number may be missing; None for nonsense."""
+    """Parse an id, using `missing` if it has no sequence number. Return None if it is invalid."""
     first, dash, second = text.partition(b"-")
     millis = _part(first)
     number = _part(second) if dash else missing
@@ -71,25 +71,26 @@ def _part(text: bytes) -> int | None:
 
 
 def next_id(id: bytes) -> bytes | None:
-    """Return the id right behind one, or None."""
+    """Return the successor of an id, or None for the greatest id."""
     value = int.from_bytes(id, "big") + 1
     return value.to_bytes(_ID.size, "big") if value < 1 << 128 else None
 
 
 def previous_id(id: bytes) -> bytes | None:
-    """Return the id right before one, or None."""
+    """Return the predecessor of an id, or None for 0-0."""
     value = int.from_bytes(id, "big")
     return (value - 1).to_bytes(_ID.size, "big") if value else None
 
 
 def begin(collection: Collection) -> None:
-    """Make a new collection a stream without entries."""
+    """Initialize a new collection as an empty stream."""
     collection.extra = [FIRST, FIRST, 0, []]
     collection.measure()
 
 
 def outline(collection: Collection) -> list[Any]:
-    """Return what a stream keeps besides its trees; of the consumers, who may be many, only their number."""
+    """Return a stream's metadata for the checksum. Consumers may be many, so only their number is
+    included."""
     groups = collection.extra[_GROUPS]
     places = [[group[NAME], group[DELIVERED], group[READ], len(group[CONSUMERS])] for group in groups]
     return [*collection.extra[:_GROUPS], places]
@@ -111,7 +112,7 @@ class Stream:
 
     @property
     def last(self) -> bytes:
-        """The newest id that was ever given."""
+        """The last id that was generated."""
         found: bytes = self._collection.extra[_LAST]
         return found
 
@@ -145,7 +146,7 @@ class Stream:
         return self.entries.at(0)[0] if len(self) else FIRST
 
     def has_gaps(self, id: bytes) -> bool:
-        """Tell whether an entry from an id on may have been deleted from among the others."""
+        """Tell whether XDEL may have removed an entry at or after an id."""
         return bool(self.deleted != FIRST and len(self) and self.first <= self.deleted and id <= self.deleted)
 
     def count_up_to(self, id: bytes) -> int:
@@ -186,9 +187,9 @@ class Stream:
         return max(count, 0)
 
     def whole_nodes(self, count: int, more: int = 0) -> int:
-        """Return how many of the oldest entries, up to a count, fill nodes as Redis has them.
+        """Round a number of oldest entries to trim down to whole nodes, as Redis would lay them out.
 
-        There will be `more` entries by then.
+        `more` is the number of entries that will be added before the trim.
         """
         size = len(self) + more
         if count >= size:
@@ -216,7 +217,7 @@ class Stream:
         return None
 
     def make_group(self, name: bytes, delivered: bytes, read: int) -> None:
-        """Make a group."""
+        """Create a consumer group."""
         roots = self._collection.roots
         used = {group[ROOT] for group in self.groups}
         root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
@@ -226,7 +227,7 @@ class Stream:
         self._collection.measure()
 
     def drop_group(self, group: Group) -> None:
-        """Take a group away."""
+        """Delete a consumer group and its pending entries."""
         group.pending.remove(0, len(group.pending))
         group.by_consumer.remove(0, len(group.by_consumer))
         self.groups.remove(group.plain)
@@ -234,7 +235,7 @@ class Stream:
 
 
 class Group:
-    """One group of consumers."""
+    """A view of one consumer group."""
 
     __slots__ = ("_collection", "by_consumer", "pending", "plain")
 
@@ -243,11 +244,11 @@ class Group:
         self.plain = plain
         """As it stands in the stream; see `NAME` and its like."""
         self.pending = Tree(space, collection, plain[ROOT])
-        """By id."""
+        """The pending entries, by id."""
         self.by_consumer = Tree(space, collection, plain[ROOT] + 1)
 
     def advance(self, stream: Stream, entries: list[Entry]) -> None:
-        """Note that entries behind the last one were delivered."""
+        """Advance the last delivered id and the read counter over newly delivered entries."""
         for id, _ in entries:
             if self.plain[READ] >= 0 and not stream.has_gaps(id):
                 self.plain[READ] += 1
@@ -261,7 +262,7 @@ class Group:
         return next((consumer for consumer in self.plain[CONSUMERS] if consumer[WHO] == name), None)
 
     def take_consumer(self, name: bytes, now_ms: int) -> list[Any]:
-        """Return a consumer, a new one if need be."""
+        """Return a consumer, creating it if necessary."""
         found = self.find_consumer(name)
         if found is None:
             found = [name, now_ms, -1, 0]
@@ -269,8 +270,8 @@ class Group:
         return found
 
     def take_over(self, consumer: list[Any], pending: list[tuple[bytes, int, int]]) -> None:
-        """Add a consumer whose name is new, with entries that no other consumer has: id, when delivered,
-        how often."""
+        """Add a new consumer with pending entries that no other consumer has, each as (id, delivery time,
+        delivery count)."""
         for id, now_ms, times in pending:
             self.pending.put(id, [consumer[WHO], now_ms, times])
             self.by_consumer.add(_prefix(consumer[WHO]) + id)
@@ -282,7 +283,7 @@ class Group:
         self._collection.size += weight(consumer)
 
     def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
-        """Let an entry be pending with a consumer, also when it was pending with another one."""
+        """Make an entry pending for a consumer, taking it from any other consumer."""
         former = self.pending.put(id, [consumer, now_ms, times])
         if former is not ABSENT and former[0] != consumer:
             self.by_consumer.pop(_prefix(former[0]) + id)
@@ -292,7 +293,7 @@ class Group:
             self._count(consumer, 1)
 
     def acknowledge(self, id: bytes) -> bool:
-        """Let an entry be pending no more; tell whether it was."""
+        """Remove an entry from the pending list; tell whether it was pending."""
         former = self.pending.pop(id)
         if former is ABSENT:
             return False
@@ -301,7 +302,7 @@ class Group:
         return True
 
     def of_consumer(self, name: bytes, first: bytes, last: bytes, count: int) -> list[bytes]:
-        """Return up to `count` ids that are pending with a consumer, from one to another."""
+        """Return up to `count` of a consumer's pending ids, from `first` to `last` inclusive."""
         prefix, behind = _prefix(name), next_id(last)
         start = self.by_consumer.rank(prefix + first)
         end = self.by_consumer.rank(prefix + (LAST + b"\0" if behind is None else behind))
@@ -310,7 +311,7 @@ class Group:
         ]
 
     def drop_consumer(self, name: bytes) -> int:
-        """Take a consumer away with all that is pending with it; return how much that was."""
+        """Delete a consumer and its pending entries; return how many were pending."""
         consumer = self.find_consumer(name)
         if consumer is None:
             return 0
