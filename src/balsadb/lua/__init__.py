@@ -1,9 +1,14 @@
-"""Scripts in Lua 5.1, as Redis 7.4 runs them: pure, counted, and the same on every node.
+"""Lua 5.1 scripts as Redis 7.4 runs them: free of I/O, limited by a step budget, and deterministic.
 
-`Script(source)` reads what EVAL runs, and `Library(source)` what FUNCTION LOAD keeps. Both raise
-LuaSyntaxError with the text of the reply. The `run` of a script, or of one of a library's `functions`,
-returns a reply or raises ScriptError, after which nothing that it has written may stay. How it works:
-docs/architecture/scripts.md.
+`Script(source)` compiles a script for EVAL, and `Library(source)` a library for FUNCTION LOAD. Both raise
+LuaSyntaxError with the text of the error reply. The `run` method of a script, or of one of a library's
+`functions`, returns a reply or raises ScriptError, after which the caller must roll back the script's writes.
+
+* compiler/ parses Lua and generates Python source from it.
+* runtime/ has what the generated code needs: values, operators, patterns, errors and limits.
+* stdlib/ has the libraries that a script can call: `string`, `table`, `redis`, `cjson` and the others.
+
+The design is described in docs/architecture/scripts.md.
 """
 
 from balsadb.lua.execution import ScriptError

@@ -1,4 +1,4 @@
-"""Runs a function of Lua for a client."""
+"""Runs a compiled script or library function, and turns its result or error into a reply."""
 
 from __future__ import annotations
 
@@ -20,44 +20,46 @@ from balsadb.lua.stdlib.environment import SCRIPT
 
 
 class ScriptError(Exception):
-    """A script that has ended with an error. Nothing that it has written may stay."""
+    """A script ended with an error. The caller must roll back its writes."""
 
     def __init__(self, text: bytes) -> None:
         super().__init__(text.decode(errors="replace"))
         self.text = text
-        """Of the reply: code and message."""
+        """The error reply: code and message."""
 
 
 MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
-"""What a bug in the interpreter or in a command ends in. A legacy run makes an error reply of it. Others let
-it pass: it may be this node's alone, and then the node must not decide by itself what the script did."""
+"""Exceptions that indicate a bug in the interpreter or in a command. A legacy run (see `Host.is_legacy`)
+turns them into an error reply. Other runs let them propagate: the bug may affect only this node, which must
+not decide alone what the script did.
+"""
 _get_recursion_limit: Final = sys.getrecursionlimit
 _set_recursion_limit: Final = sys.setrecursionlimit
 
 
 def mistake_text(error: Exception) -> bytes:
-    """Return the reply for one of `MISTAKES`."""
+    """Return the error reply for one of `MISTAKES`."""
     return b"ERR the interpreter has failed with %b; nothing was done" % type(error).__name__.encode()
 
 
 class Program:
-    """What was read, and can run any number of times: a script, or a function of a library."""
+    """Compiled code that can run any number of times: a script, or a function of a library."""
 
     flags: frozenset[bytes] | None = None
-    """What it says about itself; None for a script that says nothing."""
+    """The declared flags, such as `no-writes`; None for a script without a shebang line."""
     steps = 0
-    """What its last run has taken, with the items that its commands looked at,"""
+    """The steps of the last run, including those for the elements that its commands read."""
     longest = 0
-    """and the longest one in this process."""
+    """The highest step count of any run of this program in this process."""
 
     def __init__(self) -> None:
         self.commands: dict[bytes, Any] = {}
-        """What the host has found under the names of the program's commands."""
+        """The host's cache of command lookups for this program, keyed by command name."""
 
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
-        """Return its reply. Raises ScriptError."""
+        """Run the program and return its reply. Raises ScriptError."""
         run, limit = Run(host, steps), _get_recursion_limit()
-        _set_recursion_limit(limit + FRAMES_MAX)  # however deep the caller is
+        _set_recursion_limit(limit + FRAMES_MAX)  # independent of the caller's stack depth
         try:
             return self.execute(run, keys, arguments)
         except MISTAKES as error:
@@ -76,8 +78,9 @@ class Program:
 
 
 def execute(run: Run, function: Function, name: bytes) -> Any:
-    """Call a function and return its reply. Raises ScriptError, which gives the function this name."""
-    # It is raised behind the others, or they would keep all that the script had.
+    """Call a Lua function and return its reply. Raises ScriptError, whose text cites the script as `name`."""
+    # ScriptError is raised outside the `except` clauses: a chained exception would keep the script's data
+    # alive.
     try:
         value = function(run)
         if type(value) is tuple:
@@ -94,17 +97,17 @@ def execute(run: Run, function: Function, name: bytes) -> Any:
 
 
 def error_text(run: Run, error: LuaError | TypeError) -> bytes:
-    """Return code and message of an error that no script has caught."""
+    """Return the code and message of the reply for an uncaught error."""
     value = caught(run, error)
     text = to_string(get(value, b"err")) if type(value) in TABLES else None
     if text is None:
-        # Not what a metamethod says, which may raise an error again.
+        # Don't call `__tostring`, which could raise another error.
         text = b"ERR " + (value if type(value) is bytes else plain_text(run, value))
     return text.partition(b"\0")[0].strip(b"\r\n")
 
 
 def give_globals(run: Run, known: Globals) -> None:
-    """Let a script treat the global variables as a table."""
+    """Build the table of global variables, for a script that accesses its environment dynamically."""
     run.load, run.suspend = _load, coroutines.yield_
     words = {name: getattr(run, place.removeprefix("run.")) for name, place in known.words.items()}
     run.environment = GlobalTable({**known.constants, **words})
@@ -112,7 +115,7 @@ def give_globals(run: Run, known: Globals) -> None:
 
 
 def _load(run: Run, source: bytes, name: bytes) -> Function:
-    """Return a text that a script has made as a function."""
+    """Compile source that a script passes to `load` or `loadstring`, and charge steps for it."""
     run.spend(len(source) * SOURCE_STEPS)
     chunk = Chunk(source, name, SCRIPT, is_loaded=True)
     run.spend(chunk.lines * LINE_STEPS)

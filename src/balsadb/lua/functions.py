@@ -1,7 +1,7 @@
-"""Libraries as FUNCTION LOAD keeps them, and their functions as FCALL runs them.
+"""Function libraries (FUNCTION LOAD) and their functions (FCALL).
 
-A library's text runs anew for each call, and registers its functions anew. So what a function leaves in the
-variables around it is gone after the call, on every node. Redis keeps it in the memory of one server.
+A library's top-level code runs again for every call, and registers its functions again. So changes to
+upvalues don't outlive a call, on any node. Redis, in contrast, keeps them in the memory of one server.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
 
 
 class _Loading(Host):
-    """The host of a library that loads."""
+    """The host while FUNCTION LOAD runs a library's top-level code. It offers no commands."""
 
     def __init__(self, is_legacy: bool) -> None:
         self._is_legacy = is_legacy
@@ -39,10 +39,12 @@ class _Loading(Host):
 
 
 class Library:
-    """A library that was read."""
+    """A compiled function library."""
 
     def __init__(self, source: bytes, is_legacy: bool = False, kept: Kept | None = None) -> None:
-        """Read it, and run it unless its functions were `kept`. Raises LuaSyntaxError with the reply."""
+        """Compile a library, and run it unless `kept` lists its functions. Raises LuaSyntaxError with the
+        reply.
+        """
         name, text = split_library(source)
         try:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
@@ -52,7 +54,7 @@ class Library:
         self.functions = {each.name: LibraryFunction(self, each) for each in self.kept.functions}
 
     def _describe(self, host: Host) -> tuple[Described, ...]:
-        """Run the library's text, and return what it says of its functions. Raises LuaSyntaxError."""
+        """Run the library's top-level code, and return its functions' metadata. Raises LuaSyntaxError."""
         run, limit = Run(host), sys.getrecursionlimit()
         sys.setrecursionlimit(limit + FRAMES_MAX)
         try:
@@ -76,7 +78,9 @@ class Library:
         return tuple(described)
 
     def register(self, run: Run) -> dict[bytes, Registered]:
-        """Run the library's text, and return its functions by their names. Raises what a script can raise."""
+        """Run the library's top-level code, and return its functions by name. Raises what a script
+        can raise.
+        """
         found: dict[bytes, Registered] = {}
         run.registered = found
         if not self._chunk.are_fixed:
@@ -89,7 +93,7 @@ class Library:
 
 
 class LibraryFunction(Program):
-    """What FCALL runs."""
+    """A function of a library, as FCALL runs it."""
 
     def __init__(self, library: Library, described: Described) -> None:
         super().__init__()
@@ -102,7 +106,7 @@ class LibraryFunction(Program):
 
         def call(run: Run) -> Value:
             found = self._library.register(run)
-            if name not in found and not run.is_legacy:  # the text has gone another way this time
+            if name not in found and not run.is_legacy:  # this run did not register it
                 raise LuaError(error_table(b"ERR Function not found"))
             return found[name].function(run, array([*keys]), array([*arguments]))
 

@@ -17,10 +17,10 @@ _WHOLE: Final = -1
 
 
 class Script(Program):
-    """A script that was read, and can run any number of times."""
+    """A compiled script, which can run any number of times."""
 
     def __init__(self, source: bytes) -> None:
-        """Read it. Raises LuaSyntaxError with the text of the reply."""
+        """Compile the script. Raises LuaSyntaxError with the text of the error reply."""
         super().__init__()
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
         self.flags, text = _flags(source)
@@ -41,14 +41,18 @@ class Script(Program):
 
 
 def _words(words: list[Any], taken: int) -> Any:
-    """Return the client's words: a table, or a list for a script that takes single ones up to a number."""
+    """Return KEYS or ARGV: a table, or a list padded to `taken` items if the script only uses constant
+    indexes.
+    """
     if taken == _WHOLE:
         return array(words)
     return words if len(words) >= taken else words + [None] * (taken - len(words))
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:
-    """Return the words of a first line that begins with `#!`, and the rest, which keeps its line numbers."""
+    """Split off a `#!` line: return its fields and the rest, with line numbers kept. None if it has no
+    newline.
+    """
     if not source.startswith(b"#!"):
         return [], source
     end = source.find(b"\n")

@@ -1,4 +1,4 @@
-"""Writes the expressions of one function as Python."""
+"""Generates Python code for the expressions of one Lua function."""
 
 from __future__ import annotations
 
@@ -44,49 +44,53 @@ from balsadb.lua.runtime.values import FrozenTable, Value, get
 
 CALL_STEPS: Final = 4
 NEW_STEPS: Final = 12
-"""What a new table or function costs."""
+"""Steps charged for creating a table or a closure."""
 _CONCATENATION_STEPS: Final = 20
 _HEIGHT_MAX: Final = 12
-"""Expressions inside one another that become one of Python; deeper ones are calculated in parts."""
+"""Maximum nesting depth of one generated Python expression. Deeper ones are split with temporaries."""
 _ITEMS_AT_ONCE: Final = 50
-"""Numbered fields of a constructor that are set together, as in Lua."""
+"""List items of a table constructor are stored in batches of this size, as in Lua."""
 _COMPARISONS: Final = frozenset((b"==", b"~=", b"<", b"<=", b">", b">="))
 _UNARY: Final[dict[bytes, type[Expression]]] = {b"-": Negative, b"#": Length, b"not": Not}
 
 
 class ExpressionWriter:
-    """Writes lines for what has an effect, and returns the rest as expressions."""
+    """Emits statements for the side effects of a Lua expression, and returns the pure remainder."""
 
     def __init__(self, module: Module, function: Function, name: str, is_twin: bool) -> None:
         self.module = module
         self.function = function
         self.name = name
-        """Of the function in Python."""
+        """The name of the generated Python function."""
         self.is_twin = is_twin
-        """Whether this is the form of the function that runs in coroutines."""
+        """Whether the function's twin is being generated: the generator version that runs in coroutines."""
         self.known = module.known
         self.lines: list[Line] = []
         self.depth = 1
         self.line = function.line
-        """Of the script."""
+        """The Lua source line that is being translated."""
         self.site = Site(function.line)
         self.target = ""
-        """The new variable whose value is written next. The first call or table in it can go there."""
+        """The local being declared. The first call or table constructor in its value can be stored there
+        directly.
+        """
         self.steps = CALL_STEPS
-        """Of what was written since the last place where steps are counted."""
+        """Cost of the code emitted since steps were last charged (at function entry or at a loop head)."""
         self.counts_depth = False
-        """Whether it calls functions that may call it."""
+        """Whether the function calls code that may recurse, so that it must track the call depth."""
         self.words: dict[str, str] = {}
-        """The variables in which it has the lists of the client's words, by their place in the run."""
+        """Maps `run.keys` and `run.arguments` to the Python locals that cache these lists in this
+        function.
+        """
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Make a function. `own` is the variable that it is the only value of."""
+        """Emit a closure. `own` is the local variable that holds it and is never reassigned, if any."""
         raise NotImplementedError
 
     # ------------------------------------------------------------------------- lines
 
     def put(self, text: str, site: Site | None = None) -> None:
-        """Write a line."""
+        """Emit one line of Python. Raises LuaSyntaxError if the function is too long or too deeply nested."""
         if self.depth > BLOCKS_MAX or len(self.lines) > LINES_MAX:
             what = b"has too many syntax levels" if self.depth > BLOCKS_MAX else b"is too long"
             raise LuaSyntaxError(b"%d: chunk %b" % (self.line, what))
@@ -97,7 +101,7 @@ class ExpressionWriter:
         self.lines.append((self.depth, text, site))
 
     def attempt(self, quick: Sequence[str], slow: Sequence[str], lines: Sequence[int] = ()) -> None:
-        """Write a quick way, and the way where that fails. `lines` are those of the script."""
+        """Emit a fast path with its slow path in the `except` clause. `lines` are their Lua source lines."""
         for head, texts in ("try:", quick), ("except FAILED:", slow):
             self.put(head)
             self.depth += 1
@@ -107,7 +111,7 @@ class ExpressionWriter:
             self.depth -= 1
 
     def assign(self, *pairs: tuple[str, Expression], test: bool = False) -> None:
-        """Write assignments of values, or of whether conditions hold."""
+        """Emit assignments of values or, with `test`, of their truth values as Python booleans."""
         module = self.module
         self.line = pairs[0][1].line
         quick = [f"{name} = {value.test(module) if test else value.quick(module)}" for name, value in pairs]
@@ -120,13 +124,13 @@ class ExpressionWriter:
                 self.put(text)
 
     def held(self, expression: Expression) -> Variable:
-        """Calculate an expression now."""
+        """Evaluate an expression now, into a temporary variable."""
         name = self.module.temporary()
         self.assign((name, expression))
         return Variable(expression.line, name, expression.name)
 
     def sure(self, expressions: Sequence[Expression]) -> list[str]:
-        """Return Python for values that can't fail any more."""
+        """Return Python expressions that cannot raise. Values that may fail go into temporaries first."""
         names = [self.module.temporary() if value.fails else "" for value in expressions]
         pairs = [(name, value) for name, value in zip(names, expressions, strict=True) if name]
         if pairs:
@@ -134,14 +138,16 @@ class ExpressionWriter:
         return [name or value.quick(self.module) for name, value in zip(names, expressions, strict=True)]
 
     def name_result(self) -> str:
-        """Return the variable that takes a result."""
+        """Return the variable for a result: the pending `target`, or else a new temporary."""
         name, self.target = self.target, ""
         return name or self.module.temporary()
 
     # ------------------------------------------------------------------------ values
 
     def value(self, node: Node) -> Expression:
-        """Return the value of an expression. What has an effect, or makes something, is written before."""
+        """Return an expression as a pure value, after emitting statements for its side effects and
+        allocations.
+        """
         self.steps += not isinstance(node, Literal | Name)
         found = self._value(node)
         return self.held(found) if found.height > _HEIGHT_MAX else found
@@ -173,7 +179,9 @@ class ExpressionWriter:
         raise NotImplementedError(node)
 
     def values(self, nodes: Sequence[Node], keeps_locals: bool = False) -> list[Expression]:
-        """Return values in order. `keeps_locals` is for operators, see `settle`."""
+        """Translate expressions so that they are evaluated from left to right. See `settle` for
+        `keeps_locals`.
+        """
         found: list[Expression] = []
         for node in nodes:
             start = len(self.lines)
@@ -184,9 +192,11 @@ class ExpressionWriter:
         return found
 
     def settle(self, before: list[Expression], start: int, keeps_locals: bool = False) -> None:
-        """Calculate what stands before something that took lines, from `start` on, before these lines.
+        """Preserve evaluation order: move the values in `before` into temporaries ahead of the lines from
+        `start` on.
 
-        Operators read local variables when all their operands are there, so for them these are no exception.
+        Lua's operators read a local variable only after all operands are evaluated. They pass `keeps_locals`,
+        which leaves locals in place.
         """
         lines = self.lines[start:]
         del self.lines[start:]
@@ -196,7 +206,9 @@ class ExpressionWriter:
         self.lines += lines
 
     def aligned(self, node: Node, part: Expression) -> Expression:
-        """Let an error in a part of an expression name the part's own line."""
+        """Evaluate a subexpression separately if it is on another source line, so that errors report that
+        line.
+        """
         return self.held(part) if part.fails and part.line != node.line else part
 
     def read(self, node: Name) -> Expression:
@@ -216,7 +228,7 @@ class ExpressionWriter:
         return MissingGlobal(node.line, node.name)
 
     def environment(self) -> Variable:
-        """Return the table of the function's global variables."""
+        """Return the function's environment, the table of its global variables."""
         return Variable(self.line, f"environment(run, {self.name})")
 
     def field(self, node: Field) -> Expression:
@@ -247,7 +259,7 @@ class ExpressionWriter:
         return Arithmetic(node.line, node.operator, left, right)
 
     def concatenation(self, node: Binary) -> Expression:
-        """Write `a .. b .. c` as one operation, as Lua does."""
+        """Emit `a .. b .. c` as a single operation, as Lua does."""
         nodes: list[Node] = []
         rest: Node = node
         while isinstance(rest, Binary) and rest.operator == b"..":
@@ -263,7 +275,9 @@ class ExpressionWriter:
         return Variable(node.line, name)
 
     def choice(self, node: Binary) -> Expression:
-        """Write `and` or `or`. If the right side has lines of its own, they depend on the left one."""
+        """Emit `and` or `or`. Statements that the right operand needs are made conditional on the
+        left one.
+        """
         left, is_and = self.value(node.left), node.operator == b"and"
         before, depth = len(self.lines), self.depth
         right = self.value(node.right)
@@ -272,7 +286,8 @@ class ExpressionWriter:
             return left
         if isinstance(left, Constant):
             return right
-        name_of = right.name if not is_and and _is_and(node.left) else NAMELESS  # as Lua finds a name for it
+        # The name that Lua's error messages give it.
+        name_of = right.name if not is_and and _is_and(node.left) else NAMELESS
         if len(self.lines) == before:
             return Choice(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)
         inner = [(depth + 1, text, site) for depth, text, site in self.lines[before:]]
@@ -291,7 +306,7 @@ class ExpressionWriter:
         return Variable(node.line, name, name_of)
 
     def constructor(self, node: Constructor) -> Expression:
-        """Write `{...}`."""
+        """Emit a table constructor, `{...}`."""
         table = self.name_result()
         self.steps += NEW_STEPS + ELEMENT_STEPS * len(node.fields)
         self.put(f"{table} = Table()")
@@ -319,7 +334,8 @@ class ExpressionWriter:
         [key_text, text] = self.sure((place, content))
         if is_countable(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
             is_nil = isinstance(content, Constant) and content.constant is None
-            # What is set to nil here has never been there: `pairs` finds it where it comes in later.
+            # A field set to nil must leave no entry, or a later assignment would get its position in `pairs`
+            # order.
             self.put(f"{table}.pop({key_text}, None)" if is_nil else f"{table}[{key_text}] = {text}")
         else:
             self.put(f"put(run, {table}, {key_text}, {text})")
@@ -331,14 +347,16 @@ class ExpressionWriter:
     # ------------------------------------------------------------------------- calls
 
     def single(self, node: Call) -> Expression:
-        """Write a call of which one value is taken."""
+        """Emit a call whose results are truncated to one value."""
         name = self.name_result()
         if not self.call(node, f"{name} = "):
             self.put(f"if type({name}) is tuple: {name} = {name}[0] if {name} else None")
         return Variable(node.line, name)
 
     def several(self, node: Call | Rest) -> str:
-        """Return Python for all values of a call or of `...`, with a star unless it is always one."""
+        """Return Python code for all values of a call or of `...`, starred unless there is always exactly
+        one.
+        """
         if isinstance(node, Rest):
             return "*rest"
         name = self.module.temporary()
@@ -347,7 +365,7 @@ class ExpressionWriter:
         return f"*({name} if type({name}) is tuple else ({name},))"
 
     def listed(self, nodes: Sequence[Node]) -> list[str]:
-        """Return Python for values in a row, the last of which may stand for several."""
+        """Return Python code for an expression list, whose last expression may expand to multiple values."""
         if not nodes or not isinstance(nodes[-1], Call | Rest):
             return self.sure(self.values(nodes))
         values, last = self.values(nodes[:-1]), nodes[-1]
@@ -359,7 +377,7 @@ class ExpressionWriter:
         return [*self.sure(values), several]
 
     def call(self, node: Call, target: str, tail: bool = False) -> bool:
-        """Write a call; tell whether it always returns one value."""
+        """Emit a call, and return whether it always yields exactly one value."""
         self.steps += CALL_STEPS
         function: Value = None
         words = ["run"]
@@ -393,7 +411,7 @@ class ExpressionWriter:
         return is_known and function in self.known.single
 
     def library_call(self, function: Value, arguments: list[str], is_statement: bool) -> str:
-        """Return Python for the call of a function that is known."""
+        """Return Python code that calls a library function known at compile time."""
         known, constant = self.known, self.module.constant
         if function in known.listed:
             return f"{constant(known.listed[function][is_statement])}(run, [{', '.join(arguments)}])"
@@ -402,7 +420,7 @@ class ExpressionWriter:
         return f"{constant(function)}({', '.join(['run', *arguments])})"
 
     def method(self, node: Call) -> tuple[str, str]:
-        """Return the method of `value:method()`, and the value."""
+        """Emit the lookup for `value:method()`. Return the Python names of the method and of the receiver."""
         assert node.method is not None
         owner = self.value(node.function)
         if not isinstance(owner, Variable) or not is_constant(owner):
@@ -419,12 +437,14 @@ class ExpressionWriter:
 
 
 def callee(name: str) -> str:
-    """Return Python for what is called in the place of a value that may be a table."""
+    """Return Python code for the function to call: the value itself, or a `__call` wrapper if it is
+    a table.
+    """
     return f"({name} if type({name}) is not TableWithMetatable else function_of({name}))"
 
 
 def packed(values: Sequence[str]) -> str:
-    """Return Python for a tuple of values."""
+    """Return a Python tuple display of these expressions."""
     return f"({''.join([f'{value}, ' for value in values])})"
 
 
@@ -435,7 +455,7 @@ def _is_and(node: Node) -> bool:
 
 
 def is_constant(value: Expression, keeps_locals: bool = False) -> bool:
-    """Tell whether a value stays the same whatever is called."""
+    """Return whether no function call can change the value."""
     if isinstance(value, Variable):
         in_box = value.text.endswith("]") and not isinstance(value, Word)
         return not in_box or (keeps_locals and value.name[0] == b"local")

@@ -1,7 +1,8 @@
-"""Expressions of Lua that have no effect but their value.
+"""Side-effect-free Lua expressions, each with a fast path and a slow path.
 
-Each has two forms. `quick` is Python that is right for numbers, strings and plain tables, and otherwise
-raises one of FAILED before anything has happened. `value` then calculates it again with all rules of Lua.
+`quick` returns the fast path: Python code that is correct for numbers, strings and plain tables, and
+otherwise raises one of FAILED before it has any effect. `value`, the slow path, then evaluates the expression
+again with Lua's full semantics.
 """
 
 from __future__ import annotations
@@ -26,34 +27,34 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TRUE, Boolean, Value
 
 FAILED: Final = (TypeError, ArithmeticError, ValueError)
-"""What the quick form of an expression raises when it can't tell the value."""
+"""The exceptions with which a fast path falls back to the slow path."""
 Scope = dict[str, Value]
-"""The variables that an expression uses, by their names in Python."""
+"""The values of an expression's variables, keyed by their Python names."""
 
 
 class Pool(Protocol):
-    """Names in generated code."""
+    """Allocates names in generated code."""
 
     def constant(self, value: Value) -> str:
-        """Return the name of a value."""
+        """Return the name of a constant."""
 
     def temporary(self) -> str:
-        """Return a name that nothing else has."""
+        """Return a fresh name for a temporary variable."""
 
 
 class Expression:
-    """A value."""
+    """Base class of side-effect-free expressions."""
 
     height = 1
-    """Expressions inside one another."""
+    """Depth of the expression tree."""
     fails = False
-    """Whether the quick form may raise an error."""
+    """Whether the fast path may raise."""
     is_number = False
-    """Whether the quick form has a number or fails."""
+    """Whether the fast path yields a number whenever it does not raise."""
     is_word = False
-    """Whether it is one of the client's words, which are strings, or nil."""
+    """Whether the value is an element of KEYS or ARGV, and therefore a string or nil."""
     name = NAMELESS
-    """What an error calls it."""
+    """How error messages refer to the value, such as local 'x'."""
 
     def __init__(self, line: int, *parts: Expression) -> None:
         self.line = line
@@ -63,21 +64,21 @@ class Expression:
                 self.height = part.height + 1
 
     def quick(self, pool: Pool) -> str:
-        """Return Python for the value."""
+        """Return the Python code of the fast path."""
         raise NotImplementedError
 
     def test(self, pool: Pool) -> str:
-        """Return Python that is true if the value is neither nil nor false."""
+        """Return a Python condition that is true if the value is neither nil nor false."""
         text, again = twice(self, pool)
         return f"({text} is not None and {again} is not FALSE)"
 
     def value(self, run: Run, scope: Scope) -> Value:
-        """Return the value."""
+        """Evaluate the expression with Lua's full semantics (the slow path)."""
         raise NotImplementedError
 
 
 def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
-    """Return Python for a value that is needed twice, and for the second time."""
+    """Return Python code for the first and the second use of a value that must be evaluated only once."""
     text = expression.quick(pool)
     if isinstance(expression, Constant | Variable):
         return text, text
@@ -86,7 +87,7 @@ def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
 
 
 def weighed(expression: Expression, pool: Pool) -> str:
-    """Return Python for a value that is compared with others, which takes long for a long string."""
+    """Return Python code for a compared value or a table key, which charges steps if it is a long string."""
     if expression.is_number or isinstance(expression, Constant):
         return expression.quick(pool)
     text, again = twice(expression, pool)
@@ -94,7 +95,7 @@ def weighed(expression: Expression, pool: Pool) -> str:
 
 
 class Constant(Expression):
-    """nil, a boolean, a number or a string; or a function or table that every script finds."""
+    """A literal, or a library function or table that is known at compile time."""
 
     def __init__(self, line: int, value: Value, name: Name = NAMELESS) -> None:
         super().__init__(line)
@@ -113,7 +114,7 @@ class Constant(Expression):
 
 
 class Variable(Expression):
-    """A local variable, or a value that was calculated before."""
+    """A local variable or a temporary."""
 
     def __init__(self, line: int, text: str, name: Name = NAMELESS, is_number: bool = False) -> None:
         super().__init__(line)
@@ -129,18 +130,18 @@ class Variable(Expression):
 
 
 def boolean(condition: bool) -> Boolean:
-    """Return Lua's form of a condition."""
+    """Convert a Python bool to a Lua boolean."""
     return TRUE if condition else FALSE
 
 
 class Word(Variable):
-    """One of the client's words: `ARGV[1]`."""
+    """An element of KEYS or ARGV, such as `ARGV[1]`."""
 
     is_word = True
 
 
 class MissingGlobal(Expression):
-    """A global variable that there is not."""
+    """An undefined global variable. Reading it is an error."""
 
     fails = True
 
@@ -175,7 +176,7 @@ class Index(Expression):
 
 
 class Arithmetic(Expression):
-    """`left + right` and so on."""
+    """A binary arithmetic operation, such as `left + right`."""
 
     fails = True
     is_number = True
@@ -189,7 +190,7 @@ class Arithmetic(Expression):
         match self.operator:
             case b"+":
                 if not any(part.is_number or part.is_word for part in self.parts):
-                    b = f"-{b}"  # as two strings can be added in Python, but not subtracted
+                    b = f"-{b}"  # Python's `+` would concatenate two strings, but `-` raises
                     return f"({a} - {b})"
             case b"%":
                 return f"modulo({a}, {b})"
@@ -214,7 +215,7 @@ EVENTS: Final = {
 
 
 def _number(operand: Expression, pool: Pool) -> str:
-    """Return Python for an operand. A string is turned into a number where it is known to be one."""
+    """Return Python code for an arithmetic operand. Elements of KEYS and ARGV are converted to numbers."""
     text = operand.quick(pool)
     return f"number_of({text})" if operand.is_word else text
 
@@ -273,13 +274,13 @@ class Concatenation(Expression):
 
 
 class Condition(Expression):
-    """An expression that is true or false."""
+    """An expression whose value is a boolean."""
 
     def quick(self, pool: Pool) -> str:
         return f"(TRUE if {self.test(pool)} else FALSE)"
 
     def holds(self, run: Run, scope: Scope) -> bool:
-        """Tell whether it is true."""
+        """Evaluate the condition on the slow path."""
         raise NotImplementedError
 
     def value(self, run: Run, scope: Scope) -> Value:
@@ -287,7 +288,7 @@ class Condition(Expression):
 
 
 class Comparison(Condition):
-    """`left < right` and so on."""
+    """A relational operation, such as `left < right`."""
 
     def __init__(self, line: int, operator: bytes, left: Expression, right: Expression) -> None:
         super().__init__(line, left, right)
@@ -365,7 +366,7 @@ class Choice(Expression):
 
 
 class Store(Expression):
-    """`table[key] = value`, done when its value is asked for."""
+    """`table[key] = value`. Evaluating this expression performs the assignment."""
 
     fails = True
 
@@ -380,7 +381,7 @@ class Store(Expression):
 
 
 def variables_of(expression: Expression) -> list[str]:
-    """Return the variables of an expression, by their names in Python."""
+    """Return the Python names of the variables in an expression."""
     found: dict[str, None] = {}
     ahead = [expression]
     while ahead:
@@ -392,7 +393,7 @@ def variables_of(expression: Expression) -> list[str]:
 
 
 def is_countable(expression: Expression) -> bool:
-    """Tell whether a value is surely a number that can be a key: neither nil nor the result of 0/0."""
+    """Return whether a value is known to be a number that is a valid table key, so neither nil nor NaN."""
     if isinstance(expression, Arithmetic) and expression.operator in (b"+", b"-"):
         return all(map(is_countable, expression.parts))
     if isinstance(expression, Constant):

@@ -1,7 +1,7 @@
-"""Constant folding, and the one zero of a function, both as in the compiler of Lua 5.1.
+"""Constant folding that matches the Lua 5.1 compiler, including its treatment of negative zero.
 
-Lua keeps the constants of a function in a table, where 0 and -0 are the same key. So each zero of a function
-has the sign of the first one that was added, and `1 / 0` may be `-inf` behind a `0 * -1`.
+Lua keeps the constants of a function in a table, where 0 and -0 are the same key. So every zero in a function
+has the sign of the first one, and `1 / 0` may be `-inf` after a `0 * -1`.
 """
 
 from __future__ import annotations
@@ -21,20 +21,22 @@ def _numeral(node: Node) -> float | None:
 
 
 def _folds(operator: bytes, left: float, right: float) -> bool:
-    """Tell whether to calculate now. A hard power waits for the run, which pays for it in steps."""
+    """Return whether to fold an operation. Expensive powers are left to run time, where they cost steps."""
     if operator == b"^":
         return not left or (abs(right) <= _POWER_MAX and right.is_integer())
     return bool(right) or operator not in (b"/", b"%")
 
 
 class Folder:
-    """Makes the operations of one function, in the order in which they are read."""
+    """Builds and folds the operator nodes of one function, in source order."""
 
     def __init__(self) -> None:
         self._zero: float | None = None
 
     def used(self, node: Node) -> Node:
-        """Return an expression whose value is needed: the number that it ends with becomes a constant."""
+        """Mark an expression's value as used: its last numeral becomes a constant, which fixes a
+        zero's sign.
+        """
         last = node
         while isinstance(last, Parenthesis) or (isinstance(last, Binary) and last.operator in _CHOICES):
             last = last.inner if isinstance(last, Parenthesis) else last.right
@@ -56,12 +58,14 @@ class Folder:
         return Unary(line, operator, self.used(operand))
 
     def infix(self, operator: bytes, left: Node) -> None:
-        """Take the left operand, before the right one is read."""
+        """Process the left operand before the right one is parsed, in the order in which Lua adds
+        constants.
+        """
         if operator != b"and" and (operator not in EVENTS or _numeral(left) is None):
             self.used(left)
 
     def binary(self, line: int, operator: bytes, left: Node, right: Node) -> Node:
-        """Return `left + right` and so on."""
+        """Return the node of a binary operation, folded if possible."""
         if operator in _CHOICES:
             goes_on = isinstance(left, Literal) and is_true(left.value) is (operator == b"and")
             return right if goes_on and isinstance(right, Literal) else Binary(line, operator, left, right)

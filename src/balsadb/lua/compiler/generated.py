@@ -1,4 +1,4 @@
-"""The module of Python that a script becomes: its lines, and the values that they name."""
+"""The Python module generated for a script: its source lines and its constants."""
 
 from __future__ import annotations
 
@@ -11,41 +11,46 @@ from balsadb.lua.runtime.limits import LINES_MAX
 from balsadb.lua.runtime.values import FALSE, TRUE, FrozenTable, Function, Value
 
 Line: TypeAlias = tuple[int, str, Site]
-"""A line of Python: how far it stands to the right, its text, and what it stands for."""
+"""A generated line: its indentation level, its text, and the Lua code that it came from."""
 
 
 class Globals(NamedTuple):
-    """The global variables that a script finds."""
+    """What the compiler knows about the predefined global variables."""
 
     constants: Mapping[bytes, Value]
     words: Mapping[bytes, str]
-    """Tables of the client's words, and where Python has them."""
+    """Maps KEYS and ARGV to the Python expressions that hold them."""
     strings: FrozenTable
     """The methods of strings."""
     single: frozenset[Function]
     """Functions that always return one value."""
     iterators: Mapping[Function, str]
-    """`pairs` and `ipairs`, and what loops over the same in Python."""
+    """Maps `pairs` and `ipairs` to the runtime functions that iterate the same way in a Python `for`."""
     shortcuts: Mapping[tuple[Function, int], Function]
-    """What is called in the place of a function with this many arguments."""
+    """Faster replacements for library functions, keyed by function and argument count."""
     listed: Mapping[Function, tuple[Function, Function]]
-    """The same for any number of them, which come in a list: where its result is taken, and where not."""
+    """Replacements that take their arguments as a list: one for when the result is used, one for when it is
+    not.
+    """
 
 
 class Module:
-    """Holds what is written for one script."""
+    """Collects the generated code of one script."""
 
     def __init__(self, known: Globals, are_fixed: bool, items: frozenset[bytes]) -> None:
         self.known = known
         self.items = items
-        """Tables of words of which the script takes only single ones. They come as lists."""
+        """Those of KEYS and ARGV that are only read with constant indexes, and so are passed as
+        Python lists.
+        """
         self.are_fixed = are_fixed
-        """Whether the global variables can't change. Otherwise they are a table, and there may be
-        coroutines."""
+        """Whether globals are resolved at compile time. Otherwise they live in a table, and coroutines may
+        occur.
+        """
         self.lines: list[Line] = []
         self.values: dict[str, Any] = {}
         self.makers: set[str] = set()
-        """Functions that make functions, and are written already."""
+        """The names of the closure factories that have been emitted."""
         self._names: dict[Any, str] = {}
         self._temporaries = 0
 
@@ -56,13 +61,13 @@ class Module:
             raise LuaSyntaxError(b"%d: chunk is too long" % lines[0][2].line)
 
     def text(self) -> str:
-        """Return all lines."""
+        """Return the Python source of the module."""
         return "".join([" " * depth + text + "\n" for depth, text, _ in self.lines])
 
     def constant(self, value: Value) -> str:
-        """Return how Python names a value."""
+        """Return the name under which generated code refers to a constant."""
         if value is None:
-            return "NIL"  # Python warns of None in places where it makes no sense
+            return "NIL"  # a literal None would cause a SyntaxWarning, as in `None[0]`
         if value is TRUE or value is FALSE:
             return "TRUE" if value is TRUE else "FALSE"
         key: Any = value if type(value) is bytes else value.hex() if type(value) is float else id(value)
@@ -73,15 +78,15 @@ class Module:
         return name
 
     def temporary(self) -> str:
-        """Return a new name."""
+        """Return a fresh name for a temporary variable."""
         self._temporaries += 1
         return f"t{self._temporaries}"
 
     def slow(self, expression: Expression) -> str:
-        """Return the arguments with which an expression is calculated again."""
+        """Return the argument list for the call that evaluates an expression on the slow path."""
         names = variables_of(expression)
         return ", ".join(["run", self.constant((expression, names)), *names])
 
 
 LEAVE: Final = "run.depth -= 1"
-"""Stands before every `return`, and is dropped where it is not needed."""
+"""Emitted before every `return`, and removed again from functions that don't track the call depth."""

@@ -1,11 +1,11 @@
-"""Writes a script as Python.
+"""Generates Python source from the syntax tree of a script.
 
-The text has only names that are made here, numbers, and the statements that stand below: whatever else is in
-a script is a value in the module's dictionary. So no script can say anything in Python, and nothing of Python
-is in its reach: the module has no builtins.
+The source contains only generated names, numbers and the statements spelled out in this compiler. Everything
+else from the script is passed as a value in the module's namespace, so a script cannot inject Python code.
+The module has no builtins, so a script cannot reach Python's either.
 
-Every function of Lua becomes one of Python, made by another one whose arguments are the variables that it
-takes from around it. So each round of a loop has variables of its own:
+Each Lua function becomes a Python function inside a factory whose parameters are its upvalues. This gives
+every loop iteration its own captured variables:
 
     function (x)              def make3(v1):
         return x + step           def f3(run, v2=None, *_): ...
@@ -46,11 +46,11 @@ from balsadb.lua.runtime.limits import DEPTH_MAX, LOOPS_MAX
 from balsadb.lua.runtime.operations import ELEMENT_STEPS
 
 _CASES_MAX: Final = 20
-"""Cases of an `if` that are written inside one another."""
+"""Maximum number of `elseif` branches that are nested in the generated code. Longer chains are split."""
 
 
 def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
-    """Write a script, as the function `main`, in which other global variables may be known."""
+    """Generate a script as the function `main`. `outermost` has the globals that its top level sees."""
     try:
         for is_twin in (False,) if module.are_fixed else (False, True):
             writer = FunctionWriter(module, main, "main", is_twin)
@@ -63,13 +63,13 @@ def write_module(module: Module, main: Function, outermost: Globals, name: bytes
 
 
 class FunctionWriter(ExpressionWriter):
-    """Writes one function."""
+    """Generates the Python code of one Lua function."""
 
     loops = 0
-    """Around the place that is written."""
+    """Number of loops that enclose the code being emitted."""
 
     def write(self) -> list[Line]:
-        """Return its definition."""
+        """Return the lines of the function's Python definition."""
         function, site = self.function, Site(self.function.line)
         for local in function.parameters:
             if local.boxed:
@@ -99,7 +99,7 @@ class FunctionWriter(ExpressionWriter):
         return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Make a function. `own` is the variable that it is the only value of."""
+        """Emit a closure. `own` is the local variable that holds it and is never reassigned, if any."""
         module, self.steps = self.module, self.steps + NEW_STEPS
         inner = f"f{node.number}" if own is None else own.text
         takes = ", ".join(local.text for local in node.upvalues if local is not own)
@@ -122,14 +122,14 @@ class FunctionWriter(ExpressionWriter):
     # -------------------------------------------------------------------- statements
 
     def statements(self, body: Sequence[Statement]) -> None:
-        """Write a block."""
+        """Emit a block of statements."""
         for statement in body:
             self.line = statement.line
             self.steps += 1
             self.statement(statement)
 
     def inner(self, body: Sequence[Statement]) -> None:
-        """Write a block below the line that begins it."""
+        """Emit an indented block, or `pass` if it is empty."""
         self.depth += 1
         before = len(self.lines)
         self.statements(body)
@@ -165,7 +165,7 @@ class FunctionWriter(ExpressionWriter):
     # -------------------------------------------------------------------- variables
 
     def adjusted(self, nodes: Sequence[Node], count: int) -> list[Expression]:
-        """Return exactly `count` values."""
+        """Adjust an expression list to exactly `count` values, by Lua's rules."""
         if 0 < len(nodes) < count and isinstance(nodes[-1], Call | Rest):
             names = [self.module.temporary() for _ in range(count)]
             self.put(f"{', '.join(names)} = adjust({count}, {', '.join(self.listed(nodes))})")
@@ -191,7 +191,7 @@ class FunctionWriter(ExpressionWriter):
                 self.assign(*pairs)
 
     def declare(self, local: Local, value: Expression) -> None:
-        """Write the first value of a variable."""
+        """Emit the initialization of a local variable."""
         if local.boxed:
             [text] = self.sure([value])
             self.put(f"{local.text} = [{text}]")
@@ -221,15 +221,17 @@ class FunctionWriter(ExpressionWriter):
             self.store(target, place, value, node.last_line)
 
     def fixed(self, value: Expression) -> Expression:
-        """Return a value that no assignment changes."""
+        """Copy a value into a temporary, unless it is a constant, so that later assignments cannot
+        change it.
+        """
         return value if isinstance(value, Constant) else self.held(value)
 
     def place(self, target: Name | Field) -> list[Expression]:
-        """Return table and key of what is to be assigned, if it has them."""
+        """Return the table and key of an assignment target, or nothing if the target is a variable."""
         return [] if isinstance(target, Name) else self.values((target.table, target.key))
 
     def store(self, target: Name | Field, place: list[Expression], value: Expression, line: int) -> None:
-        """Write one assignment."""
+        """Emit one assignment."""
         if isinstance(target, Name) and target.local is not None:
             local = target.local
             self.assign((f"{local.text}[0]" if local.boxed else local.text, value))
@@ -237,7 +239,8 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                place[0] = Constant(target.line, self.known.strings)  # as frozen as the global variables
+                # Any read-only table raises the right error.
+                place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS
         quick = []
@@ -252,7 +255,7 @@ class FunctionWriter(ExpressionWriter):
     # ------------------------------------------------------------------------- flow
 
     def test(self, node: Node) -> str:
-        """Return Python that is true if a condition holds."""
+        """Return a Python condition for a Lua one."""
         condition = self.value(node)
         if not condition.fails:
             return condition.test(self.module)
@@ -261,7 +264,7 @@ class FunctionWriter(ExpressionWriter):
         return name
 
     def cases(self, cases: Sequence[tuple[Node, list[Statement]]], otherwise: list[Statement]) -> None:
-        """Write `if ... elseif ... else ...`. It costs what its longest way does."""
+        """Emit `if ... elseif ... else ...`, which is charged the steps of its most expensive branch."""
         depth, more, longest = self.depth, "", 0
         if len(cases) > _CASES_MAX:
             more = self.module.temporary()
@@ -272,7 +275,7 @@ class FunctionWriter(ExpressionWriter):
                 self.depth += 1
             before = len(self.lines)
             test, word = self.test(condition), "if"
-            if place and len(self.lines) == before:  # nothing has to be done before the test
+            if place and len(self.lines) == before:  # the condition needed no statements, so `elif` works
                 self.lines.pop()
                 self.depth -= 1
                 word = "elif"
@@ -297,7 +300,7 @@ class FunctionWriter(ExpressionWriter):
             self.depth -= 1
 
     def give_back(self, nodes: Sequence[Node]) -> None:
-        """Write `return`."""
+        """Emit `return`."""
         if len(nodes) == 1 and isinstance(nodes[0], Call):
             name = self.module.temporary()
             self.call(nodes[0], f"{name} = ", tail=True)
@@ -310,7 +313,7 @@ class FunctionWriter(ExpressionWriter):
         self.put(f"return {text}")
 
     def enter_loop(self, head: str) -> tuple[int, int]:
-        """Write the head of a loop; return what `leave_loop` wants to know."""
+        """Emit a loop header, and return the state to pass to `leave_loop`."""
         self.loops += 1
         if self.loops > LOOPS_MAX:
             raise LuaSyntaxError(b"%d: chunk has too many syntax levels" % self.line)
@@ -320,7 +323,9 @@ class FunctionWriter(ExpressionWriter):
         return len(self.lines), steps
 
     def leave_loop(self, start: tuple[int, int], counts: bool = True) -> int:
-        """End a loop, whose every round counts its steps; return how many these are."""
+        """End a loop and return the steps per iteration. With `counts`, each iteration charges them
+        itself.
+        """
         place, steps = start
         if counts:
             site = self.lines[place - 1][2]
@@ -336,7 +341,7 @@ class FunctionWriter(ExpressionWriter):
         return round_steps
 
     def loop(self, node: Loop) -> None:
-        """Write `while` and `repeat`."""
+        """Emit a `while` or `repeat` loop."""
         start = self.enter_loop("while True:")
         if node.is_while:
             self.put(f"if not {self.test(node.condition)}: break")
@@ -347,7 +352,7 @@ class FunctionWriter(ExpressionWriter):
         self.leave_loop(start)
 
     def count(self, node: Count) -> None:
-        """Write `for i = 1, 10`. The numbers come in blocks, whose steps are counted together."""
+        """Emit a numeric `for` loop. Its steps are charged for a batch of iterations at a time."""
         bounds = self.sure(self.values(node.bounds))
         local = node.name
         name = self.module.temporary() if local.boxed else local.text
@@ -362,7 +367,7 @@ class FunctionWriter(ExpressionWriter):
         self.lines[start[0] - 1] = depth, f"{head}counted({words}):", site
 
     def iteration(self, node: Iteration) -> None:
-        """Write `for key, value in ...`."""
+        """Emit a generic `for` loop."""
         known, site = self.known_iteration(node)
         names = [self.module.temporary() if local.boxed else local.text for local in node.names]
         if known:
@@ -393,7 +398,7 @@ class FunctionWriter(ExpressionWriter):
         self.leave_loop(start)
 
     def known_iteration(self, node: Iteration) -> tuple[str, Site]:
-        """Return Python for `pairs(...)` and `ipairs(...)`, or nothing for other loops."""
+        """Return a Python iterator expression for `pairs(...)` or `ipairs(...)`, or "" for other loops."""
         site = Site(node.line)
         [call, *others] = node.values
         if others or not isinstance(call, Call) or not isinstance(call.function, Name) or call.method:

@@ -1,4 +1,4 @@
-"""Cuts a script into its words."""
+"""Splits Lua source into tokens."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ NUMBER: Final = b"<number>"
 STRING: Final = b"<string>"
 END: Final = b"<eof>"
 WRONG: Final = b"<wrong>"
-"""What is no word. Its value is the error."""
+"""The kind of an invalid token, whose value is the LuaSyntaxError to raise."""
 
 
 class Token(NamedTuple):
-    """A word."""
+    """A lexical token."""
 
     kind: bytes
-    """A keyword or a sign as it is, or one of the above."""
+    """The keyword or operator itself, or one of NAME, NUMBER, STRING, END and WRONG."""
     line: int
-    """Where it ends."""
+    """The line on which the token ends."""
     text: bytes
-    """What an error shows of it."""
+    """The token as error messages quote it."""
     value: Value = None
-    """Of a name, a number or a string."""
+    """The value of a name, number or string token."""
 
 
 _TOKEN: Final = re.compile(
@@ -56,11 +56,11 @@ _UNFINISHED: Final = re.compile(rb"""["'](?:[^\\\r\n]|\\(?:\r\n|\n\r|.))*+""", r
 
 
 class _Wrong(Exception):
-    """What is wrong with a word."""
+    """A malformed token. The arguments are the message and the text near the error."""
 
 
 def tokens(source: bytes, chunk: bytes) -> list[Token]:
-    """Return the words of a script, up to the first that is none."""
+    """Return the tokens of a script, up to and including the first invalid one."""
     found: list[Token] = []
     line = 1
     for match in _TOKEN.finditer(source):
@@ -89,13 +89,13 @@ def tokens(source: bytes, chunk: bytes) -> list[Token]:
 
 
 def failure(chunk: bytes, line: int, message: bytes, near: bytes | None = None) -> LuaSyntaxError:
-    """Return an error about a line."""
+    """Return a syntax error in Lua's format: `chunk:line: message near 'text'`."""
     text = b"%b:%d: %b" % (chunk, line, message)
     return LuaSyntaxError(text if near is None else text + b" near '%b'" % near.partition(b"\0")[0])
 
 
 def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token | None:
-    """Return a number or a string, or None for a comment of several lines."""
+    """Return a number or string token, or None for a long comment."""
     if kind == "number":
         number = parse_number(text)
         if number is None:
@@ -127,7 +127,7 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
 
 
 def _unescaped(escape: re.Match[bytes]) -> bytes:
-    """Return what stands for itself behind a backslash, and what does not."""
+    """Decode one backslash escape sequence."""
     text = escape[1]
     if not text.isdigit():
         return _ESCAPES.get(text[0], text[:1])

@@ -1,4 +1,4 @@
-"""Turns a text into functions of Python."""
+"""Compiles a chunk of Lua source into a Python function."""
 
 from __future__ import annotations
 
@@ -15,16 +15,17 @@ from balsadb.lua.runtime.support import NAMESPACE
 from balsadb.lua.runtime.values import Function
 
 _FRAMES_MAX: Final = 10_000
-"""Reading takes some functions of Python for each of the levels that a text may have."""
+"""Added to the recursion limit while compiling: each nesting level of the source takes several frames."""
 _CHANGING: Final = frozenset((b"_G", b"coroutine", b"getfenv", b"load", b"loadstring", b"setfenv"))
-"""Global variables through which a script can change what the others mean, or stop functions in the
-middle."""
+"""Globals through which a script can change its environment or use coroutines. A script that names one is
+compiled with dynamic global lookups and with generator twins.
+"""
 _NAME_BYTES_MAX: Final = 60
-"""Length of a chunk's name in errors, as in Lua."""
+"""Maximum length of a chunk name in error messages, as in Lua."""
 
 
 class Chunk:
-    """A text that was read."""
+    """A compiled chunk of Lua source."""
 
     def __init__(
         self,
@@ -34,10 +35,10 @@ class Chunk:
         outermost: Globals | None = None,
         is_loaded: bool = False,
     ) -> None:
-        """Read a text. Raises LuaSyntaxError.
+        """Compile `source`. Raises LuaSyntaxError.
 
-        `outermost` is what is known outside of all functions, if that is something else, and `is_loaded` is
-        for a text that a script has made.
+        `outermost` has the globals of the top level, if they differ from those inside functions. `is_loaded`
+        marks a chunk from `load` or `loadstring`.
         """
         name = shown_name(full_name)
         if len(source) > SOURCE_BYTES_MAX:
@@ -54,13 +55,13 @@ class Chunk:
             module = Module(known, are_fixed, items)
             write_module(module, main, outermost or known, name)
             self.lines = len(module.lines)
-            """Of Python."""
+            """The number of generated Python lines."""
             code = compile(module.text(), GENERATED, "exec", dont_inherit=True)
         finally:
             sys.setrecursionlimit(limit)
         self.are_fixed = module.are_fixed
         self.items = {name: parser.longest[name] for name in items}
-        """Tables of words of which the text only takes single ones, with the highest number of those."""
+        """Those of KEYS and ARGV that are only read with constant indexes, each with its highest index."""
         self._code: CodeType = code
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
@@ -68,7 +69,7 @@ class Chunk:
         self._main = self._make()
 
     def main(self) -> Function:
-        """Return the text as a function. One whose functions can change is made anew for each run."""
+        """Return the main function. A chunk that can change its environment gets a new one for each run."""
         return self._main if self.are_fixed else self._make()
 
     def _make(self) -> Function:
@@ -79,7 +80,7 @@ class Chunk:
 
 
 def shown_name(name: bytes) -> bytes:
-    """Return a chunk's name as errors show it: text that was loaded stands for itself."""
+    """Return a chunk name as error messages show it. A loaded string appears as `[string "..."]`."""
     name = name.partition(b"\0")[0]
     if name.startswith((b"=", b"@")):
         is_long = len(name) > _NAME_BYTES_MAX - 8

@@ -1,5 +1,4 @@
-"""Reads a script: words in, a syntax tree out. The grammar, its limits and its errors are those of Lua
-5.1."""
+"""Parses tokens into a syntax tree. The grammar, limits and error messages are those of Lua 5.1."""
 
 from __future__ import annotations
 
@@ -42,7 +41,7 @@ from balsadb.lua.runtime.limits import (
 from balsadb.lua.runtime.values import FALSE, TRUE, Value
 
 _ITEMS: Final = frozenset(map(float, range(1, 65)))
-"""Numbers of elements of KEYS and ARGV that are taken without a table."""
+"""The constant indexes at which KEYS and ARGV can be read without building a Lua table."""
 _PRIORITIES: Final = {
     b"or": (1, 1),
     b"and": (2, 2),
@@ -52,7 +51,7 @@ _PRIORITIES: Final = {
     **dict.fromkeys((b"*", b"/", b"%"), (7, 7)),
     b"^": (10, 9),
 }
-"""How strongly an operator holds what stands to its left and to its right."""
+"""The left and right binding power of each binary operator."""
 _UNARY_PRIORITY: Final = 8
 _UNARY: Final = frozenset((b"not", b"-", b"#"))
 _BLOCK_ENDS: Final = frozenset((b"else", b"elseif", b"end", b"until", END))
@@ -60,21 +59,21 @@ _LITERALS: Final = {b"nil": None, b"true": TRUE, b"false": FALSE}
 
 
 class _Scope:
-    """A function while it is read."""
+    """The parser's state for one function."""
 
     def __init__(self, function: Function, line: int, outer: _Scope | None) -> None:
         self.function = function
         self.line = line
-        """Where it begins; 0 for the script itself."""
+        """The line on which the function begins; 0 for the main chunk."""
         self.outer = outer
         self.visible: list[Local] = []
         self.loops = 0
-        """Loops around the place that is read."""
+        """Number of loops that enclose the current token."""
         self.folder = Folder()
 
 
 class Parser:
-    """Reads one script."""
+    """A recursive descent parser for one chunk."""
 
     def __init__(self, source: bytes, chunk: bytes) -> None:
         self._chunk = chunk
@@ -82,20 +81,20 @@ class Parser:
         self._place = -1
         self._kind = END
         self._line = 1
-        """Where the present word ends."""
+        """The line on which the current token ends."""
         self._text = b""
         self._value: Value = None
         self._last_line = 1
-        """Where the word before the present one ends."""
+        """The line on which the previous token ends."""
         self._levels = 0
         self._functions = 0
         self._locals = 0
         self.globals: Counter[bytes] = Counter()
-        """How often the script uses which global variable."""
+        """The number of references to each global variable."""
         self.items: Counter[bytes] = Counter()
-        """How often that is only for an element with a small number, as in `KEYS[1]`."""
+        """For each global, the number of reads with a small constant index, such as `KEYS[1]`."""
         self.longest: Counter[bytes] = Counter()
-        """The largest of these numbers."""
+        """For each global, the largest constant index used."""
 
     def parse(self) -> Function:
         """Return the script as a function. Raises LuaSyntaxError."""
@@ -107,7 +106,7 @@ class Parser:
         self._check(END)
         return main
 
-    # ------------------------------------------------------------------------- words
+    # ------------------------------------------------------------------------ tokens
 
     def _next(self) -> None:
         self._last_line = self._line
@@ -117,7 +116,7 @@ class Parser:
             raise self._value
 
     def _take(self, kind: bytes) -> bool:
-        """Go on if the next word is this one."""
+        """Consume the current token if it is of this kind, and return whether it was."""
         if self._kind != kind:
             return False
         self._next()
@@ -135,7 +134,7 @@ class Parser:
         self._next()
 
     def _close(self, kind: bytes, opened_by: bytes, line: int) -> None:
-        """Take the word that closes what another one has opened."""
+        """Consume the closing token that matches the `opened_by` token on `line`."""
         if self._kind != kind and line != self._line:
             raise self._error(b"'%b' expected (to close '%b' at line %d)" % (kind, opened_by, line))
         self._expect(kind)
@@ -159,14 +158,16 @@ class Parser:
             raise failure(self._chunk, self._line, b"%b has more than %d %b" % (place, limit, what))
 
     def _local(self, name: bytes, pending: int = 0) -> Local:
-        """Return a new variable, which can't be seen yet. `pending` others can't either."""
+        """Create a local variable that is not in scope yet. `pending` other such locals count towards the
+        limit.
+        """
         scope = self._scope
         self._limit(scope, len(scope.visible) + pending + 1, LOCALS_MAX, b"local variables")
         self._locals += 1
         return Local(name, scope.function, f"v{self._locals}")
 
     def _find(self, name: bytes) -> Local | None:
-        """Return the variable that a name means here, or None if that is a global one."""
+        """Resolve a name to a local or an upvalue, or return None for a global."""
         passed: list[_Scope] = []
         scope: _Scope | None = self._scope
         while scope is not None:
@@ -185,7 +186,7 @@ class Parser:
     # -------------------------------------------------------------------- statements
 
     def _block(self, *new: Local, loop: bool = False) -> list[Statement]:
-        """Read statements up to the end of their block, in which `new` variables can be seen."""
+        """Parse a block, with the `new` variables in scope."""
         scope = self._scope
         seen = len(scope.visible)
         scope.visible += new
@@ -256,7 +257,7 @@ class Parser:
         return If(line, cases, otherwise)
 
     def _repeat(self, line: int) -> Loop:
-        """The condition sees what the body declares."""
+        """Parse `repeat ... until`, whose condition is in the scope of the body's locals."""
         scope = self._scope
         self._next()
         seen = len(scope.visible)
@@ -352,11 +353,11 @@ class Parser:
         return found
 
     def _expression(self) -> Node:
-        """Read an expression whose value is needed, unlike that of a condition."""
+        """Parse an expression whose value is used, unlike that of a condition."""
         return self._scope.folder.used(self._operand())
 
     def _operand(self, limit: int = 0) -> Node:
-        """Read an expression up to an operator that holds its left side no stronger than `limit`."""
+        """Parse an expression up to the first operator whose left binding power is at most `limit`."""
         self._enter()
         kind, folder = self._kind, self._scope.folder
         if kind in _UNARY:
@@ -412,7 +413,7 @@ class Parser:
         return Name(line, name, self._find(name))
 
     def _primary(self) -> Node:
-        """Read a variable or something in parentheses, and the fields and calls behind it."""
+        """Parse a name or a parenthesized expression, and the indexing and calls that follow it."""
         line = self._line
         if self._take(b"("):
             inner = self._operand()
@@ -445,7 +446,7 @@ class Parser:
             self._bounded(node)
 
     def _count_item(self, node: Node, count: int) -> None:
-        """Count `KEYS[1]` and its like, which need no table."""
+        """Count an access with a constant index, such as `KEYS[1]`, which needs no Lua table."""
         if (
             not isinstance(node, Field)
             or not isinstance(node.table, Name)
@@ -500,7 +501,7 @@ class Parser:
         return Constructor(line, fields)
 
     def _function(self, line: int, method: bool) -> Function:
-        """Read parameters and body."""
+        """Parse the parameters and the body of a function."""
         self._functions += 1
         function = Function(line, self._functions)
         self._scope = scope = _Scope(function, line, self._scope)

@@ -13,21 +13,21 @@ class Local:
     def __init__(self, name: bytes, function: Function, text: str) -> None:
         self.name = name
         self.function = function
-        """The one that declares it."""
+        """The function that declares the variable."""
         self.text = text
-        """Its name in Python."""
+        """The variable's name in the generated Python code."""
         self.captured = False
-        """Whether an inner function uses it."""
+        """Whether the variable is an upvalue of an inner function."""
         self.reassigned = False
-        """Whether it changes after its declaration."""
+        """Whether the variable is assigned to after its declaration."""
         self.counts = False
-        """Whether it is the variable of a loop over numbers."""
+        """Whether this is the control variable of a numeric `for` loop."""
         self.is_word = False
-        """Whether its only value is one of the client's words."""
+        """Whether the variable is initialized with an element of KEYS or ARGV."""
 
     @property
     def boxed(self) -> bool:
-        """Whether functions share it as a list of one item. Those that never change are given as values."""
+        """Whether closures share the variable through a one-item list. Others are captured by value."""
         return self.captured and self.reassigned
 
 
@@ -57,7 +57,7 @@ class Literal(Node):
 
 
 class Name(Node):
-    """A variable: a local one, or a global one of this name."""
+    """A reference to a variable. `local` is None for a global."""
 
     __slots__ = ("local", "name")
 
@@ -102,7 +102,7 @@ class Unary(Node):
 
 
 class Binary(Node):
-    """`a + b`, `a and b` and so on."""
+    """A binary operation, such as `a + b` or `a and b`."""
 
     __slots__ = ("left", "operator", "right")
 
@@ -114,7 +114,7 @@ class Binary(Node):
 
 
 class Parenthesis(Node):
-    """`(a)`: of several values the first."""
+    """`(a)`, which truncates multiple values to the first."""
 
     __slots__ = ("inner",)
 
@@ -124,7 +124,7 @@ class Parenthesis(Node):
 
 
 class Rest(Node):
-    """`...`"""
+    """The vararg expression, `...`."""
 
     __slots__ = ()
 
@@ -137,7 +137,7 @@ class Constructor(Node):
     def __init__(self, line: int, fields: list[tuple[Node | None, Node]]) -> None:
         super().__init__(line, *(part for field in fields for part in field if part is not None))
         self.fields = fields
-        """Keys and values. Those without a key are numbered."""
+        """Keys and values. List items have None as their key."""
 
 
 class Function(Node):
@@ -150,18 +150,20 @@ class Function(Node):
         self.number = number
         self.parameters: list[Local] = []
         self.rest = False
-        """Whether it takes any number of arguments."""
+        """Whether this is a vararg function."""
         self.uses_rest = False
-        """Whether `...` occurs in it."""
+        """Whether the body uses `...`."""
         self.old_rest: Local | None = None
-        """The variable `arg`, a table of the rest in functions that declare `...` and don't use it."""
+        """The implicit local `arg`: a table of the varargs, in functions that declare `...` but
+        don't use it.
+        """
         self.upvalues: dict[Local, None] = {}
-        """Variables of surrounding functions that it uses, or one inside it."""
+        """The locals of enclosing functions that this function, or one nested in it, uses."""
         self.body: list[Statement] = []
 
 
 class Statement:
-    """Something that is done."""
+    """Base class of statements."""
 
     __slots__ = ("line",)
 
@@ -199,7 +201,7 @@ class Assignment(Statement):
     def __init__(self, line: int, targets: list[Name | Field], values: list[Node], last_line: int) -> None:
         super().__init__(line)
         self.last_line = last_line
-        """Where it ends, which is what errors name."""
+        """The line on which the statement ends, which error messages report."""
         self.targets = targets
         self.values = values
 

@@ -1,1 +1,1 @@
-"""What compiled scripts run on: Lua's values and operations, and the limits of a run."""
+"""The runtime of compiled scripts: Lua's values and operators, and the resource limits."""

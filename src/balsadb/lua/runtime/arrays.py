@@ -1,4 +1,4 @@
-"""Tables whose keys are the numbers from 1 on."""
+"""Tables used as arrays, with the keys 1 to n."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import Again, Table, Value
 
 _BORDER_MAX: Final = 2**31
-"""The search for a length ends here: a table can be made for it to go on a thousand times."""
+"""The search for a border stops at this index: a crafted table could make it double a thousand times."""
 _SEARCH_STEPS: Final = 20
-"""What the length of a table costs that has other fields, or had more elements."""
+"""Steps charged for `#table` when it needs a search, because the table has other keys or removed elements."""
 
 
 def border(table: dict[Value, Value]) -> int:
-    """Return a length: the number of an element behind which there is none."""
+    """Return a border, Lua's length of a table: an index n where t[n] is set (or n is 0) and t[n +
+    1] is nil.
+    """
     low, high = 0, len(table)
     if not high:
         return 0
@@ -35,7 +37,7 @@ def border(table: dict[Value, Value]) -> int:
 
 
 def ordered_keys(table: Table) -> list[Value]:
-    """Return the keys in the order of `pairs`: 1 to the length, then the others as they came in."""
+    """Return the keys in `pairs` order: 1 to the length, then the others in insertion order."""
     if table.get(1.0) is None:
         return list(table)
     length = border(table)
@@ -48,7 +50,7 @@ def ordered_keys(table: Table) -> list[Value]:
 
 
 def array(values: list[Value] | tuple[Value, ...]) -> Table:
-    """Return a table of values, numbered from 1."""
+    """Return a table with these values at the keys 1 to n."""
     if len(values) <= 8:
         table = Table()
         for number, value in zip(COUNTED, values, strict=False):
@@ -60,13 +62,13 @@ def array(values: list[Value] | tuple[Value, ...]) -> Table:
 
 
 def length(run: Run, value: Value) -> float:
-    """Return `#value`, which has no metamethod for strings and tables."""
+    """Return `#value` for a string or a table, where `__len` does not apply. Raises Again for other types."""
     if isinstance(value, bytes):
         return float(len(value))
     if not isinstance(value, dict):
         raise Again
     size = len(value)
-    # An `int` finds the same element as its float, and sooner that there is none.
+    # An `int` key finds the same element as the equal float, and a miss is faster.
     if not size or (value.get(number_at(size)) is not None and value.get(size + 1) is None):
         return float(size)
     run.steps -= _SEARCH_STEPS

@@ -1,4 +1,4 @@
-"""Commands that a script gives: their words, their cost in steps, and their replies as values of Lua."""
+"""`redis.call` and `redis.pcall`: argument conversion, step costs, and replies as Lua values."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from balsadb.lua.runtime.replies import error_table, from_reply
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, Value
 
-_FALSE: Final = FALSE  # an imported name is looked up each time, compiled or not
+_FALSE: Final = FALSE  # a local alias saves a lookup per use, compiled or not
 _CALL_STEPS: Final = 40
-"""What a command costs at least."""
+"""The base cost of a command, in steps."""
 
 
 def words_of(values: list[Value]) -> list[bytes]:
-    """Turn values into the words of a command, and return them."""
+    """Convert Lua values to command arguments in place, and return the list."""
     if not values:
         raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
     for place in range(len(values)):
@@ -43,7 +43,7 @@ def _word_of_number(value: Value) -> bytes:
 
 
 def _ask(run: Run, words: list[bytes]) -> Any:
-    """Return the reply of a command. Its price follows from its words, and from what is made of the reply."""
+    """Run a command and return its reply. Steps are charged here for the arguments, later for the reply."""
     if run.registered is not None:
         raise LuaError(error_table(b"ERR a library can't run commands while it loads"))
     if run.is_legacy:
@@ -58,13 +58,13 @@ def _ask(run: Run, words: list[bytes]) -> Any:
 
 
 def call(run: Run, values: list[Value]) -> Value:
-    """Do `redis.call`, which raises the error of a command."""
+    """Implement `redis.call`, which raises an error reply as a Lua error."""
     run.steps -= _CALL_STEPS
     return _result(run, _ask(run, words_of(values)))
 
 
 def call_as_statement(run: Run, values: list[Value]) -> None:
-    """Do the same, at the same price, where the script does not take the result."""
+    """Implement `redis.call` for a call whose result is discarded. It costs the same steps as `call`."""
     run.steps -= _CALL_STEPS
     reply = _ask(run, words_of(values))
     if type(reply) is not int and not run.host.is_ok(reply):
@@ -85,7 +85,7 @@ def _result(run: Run, reply: Any) -> Value:
 
 
 def pcall(run: Run, values: list[Value]) -> Value:
-    """Do `redis.pcall`, which returns it."""
+    """Implement `redis.pcall`, which returns an error reply as a table."""
     run.spend(_CALL_STEPS)
     try:
         words = words_of(values)

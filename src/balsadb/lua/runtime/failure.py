@@ -1,7 +1,7 @@
-"""Errors of a script, and the places that their texts name.
+"""Script errors, and the source positions in their messages.
 
-Where an operation stands in the script is not noted while it runs. The place follows from Python's stack: a
-line of generated code has its `Site`, and a library function is known by its code.
+No position is tracked at run time. It is recovered from the Python stack: each generated line has a `Site`,
+and library functions are recognized by their code objects.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.lua.runtime.values import TYPE_NAMES, Value
 GENERATED: Final = "<lua>"
 """File name of generated code."""
 LIBRARY: Final[set[CodeType]] = set()
-"""The code of all library functions."""
+"""The code objects of all library functions, by which their stack frames are recognized."""
 
 
 class LuaError(Exception):
@@ -27,14 +27,14 @@ class LuaError(Exception):
 
 
 class LimitExceeded(Exception):
-    """The run has used up something. It ends, and no `pcall` sees that."""
+    """The run exceeded a resource limit. This ends it: `pcall` cannot catch the error."""
 
     def __init__(self, text: bytes) -> None:
         self.text = text
 
 
 class LuaSyntaxError(Exception):
-    """A text that is no script."""
+    """Source that does not compile, or a library that does not load."""
 
     def __init__(self, text: bytes) -> None:
         super().__init__(text.decode(errors="replace"))
@@ -42,21 +42,23 @@ class LuaSyntaxError(Exception):
 
 
 class Site(NamedTuple):
-    """What a line of generated code stands for."""
+    """Debug information for one line of generated code."""
 
     line: int
-    """Of the script."""
+    """The line number in the Lua source."""
     kind: bytes = b""
-    """What a call calls: `local`, `global`, `field`, `method`, `upvalue`, or nothing that has a name."""
+    """How a call names its function: `local`, `global`, `field`, `method`, `upvalue`, or empty if it has no
+    name.
+    """
     name: bytes = b""
     called: str = ""
     """The Python variable that is called."""
     tail: bool = False
-    """Whether the caller returns what the call does."""
+    """Whether the call is a tail call."""
 
 
 class Level(NamedTuple):
-    """A function that is being called, as Lua would say it."""
+    """One level of the Lua call stack."""
 
     chunk: bytes = b"[C]"
     site: Site | None = None
@@ -68,20 +70,20 @@ _TAIL_LEVEL: Final = Level(b"(tail call)")
 
 
 def site_of(frame: FrameType) -> Site:
-    """Return what a frame of generated code is doing."""
+    """Return the site of the line that a frame of generated code is executing."""
     site: Site = frame.f_globals["sites"][frame.f_lineno]
     return site
 
 
 def levels(frame: FrameType | None) -> Iterator[Level]:
-    """Yield the functions of Lua that are being called, the innermost first."""
+    """Yield the levels of the Lua call stack, innermost first."""
     in_lua = False
     while frame is not None:
         code = frame.f_code
         if code.co_filename == GENERATED:
             site = site_of(frame)
             if in_lua and site.tail:
-                yield _TAIL_LEVEL  # the caller gave its place away
+                yield _TAIL_LEVEL  # in Lua, the tail call replaced this frame
             else:
                 yield Level(frame.f_globals["chunk"], site, frame)
             in_lua = True
@@ -92,7 +94,7 @@ def levels(frame: FrameType | None) -> Iterator[Level]:
 
 
 def where(level: int) -> bytes:
-    """Return the place of a function as messages begin with it. The library function is level 0."""
+    """Return the `chunk:line: ` prefix for a stack level. Level 0 is the running library function."""
     for number, found in enumerate(levels(sys._getframe(1))):
         if number == level:
             return b"%b:%d: " % (found.chunk, found.site.line) if found.site else b""
@@ -100,12 +102,14 @@ def where(level: int) -> bytes:
 
 
 def error(message: bytes) -> LuaError:
-    """Return an error of the library function that calls this."""
+    """Return an error for the running library function to raise, prefixed with its caller's position."""
     return LuaError(where(1) + message)
 
 
 def runtime_error(message: bytes) -> LuaError:
-    """Return the error of an operation. Only a function of Lua has a place, not one of the library."""
+    """Return the error of a failed operation, prefixed with a position unless a library function is
+    running.
+    """
     around = next(levels(sys._getframe(1)), None)
     if around is not None and around.site is not None:
         message = b"%b:%d: %b" % (around.chunk, around.site.line, message)
@@ -113,7 +117,7 @@ def runtime_error(message: bytes) -> LuaError:
 
 
 def bad_argument(position: int, message: bytes) -> LuaError:
-    """Return the error of a library function about one of its arguments."""
+    """Return Lua's "bad argument" error for the running library function."""
     around = levels(sys._getframe(1))
     next(around, None)
     caller = next(around, None)
@@ -128,12 +132,12 @@ def bad_argument(position: int, message: bytes) -> LuaError:
 
 
 def wrong_type(position: int, expected: bytes, value: Value) -> LuaError:
-    """Return the error of a library function about the type of an argument."""
+    """Return the "bad argument" error for an argument of the wrong type."""
     return bad_argument(position, b"%b expected, got %b" % (expected, TYPE_NAMES[type(value)]))
 
 
 def _failed_call(trace: TracebackType | None) -> TracebackType | None:
-    """Return the innermost step of a traceback, but for the functions that only pass a call on."""
+    """Return the innermost entry of a traceback, skipping the wrappers that only forward a call."""
     found = None
     while trace is not None:
         if trace.tb_frame.f_code.co_name not in ("call_table", "invoke"):
@@ -143,14 +147,18 @@ def _failed_call(trace: TracebackType | None) -> TracebackType | None:
 
 
 def _legacy_failed_call(trace: TracebackType | None) -> TracebackType | None:
-    """Do the same as release 0.3.0, which blames the outermost table that is called, and no coroutine."""
+    """Like `_failed_call`, but as in release 0.3.0: it blames the outermost called table, and skips no
+    `invoke`.
+    """
     while trace and trace.tb_next and trace.tb_next.tb_frame.f_code.co_name != "call_table":
         trace = trace.tb_next
     return trace
 
 
 def not_callable(found: TypeError, is_legacy: bool) -> LuaError | None:
-    """Return the error of calling something that is no function, if Python's error was that."""
+    """Return Lua's "attempt to call" error if the TypeError came from calling a non-function, or
+    else None.
+    """
     trace = (_legacy_failed_call if is_legacy else _failed_call)(found.__traceback__)
     if trace is None or trace.tb_frame.f_code.co_filename != GENERATED:
         return None
@@ -164,14 +172,14 @@ def not_callable(found: TypeError, is_legacy: bool) -> LuaError | None:
 
 
 def described(kind: bytes, name: bytes, value: Value) -> bytes:
-    """Say what has a wrong type: `local 'x' (a nil value)`."""
+    """Describe a value for a type error, such as `local 'x' (a nil value)`."""
     if kind:
         return b"%b '%b' (a %b value)" % (kind, name, TYPE_NAMES[type(value)])
     return b"a %b value" % TYPE_NAMES[type(value)]
 
 
 def last_place(trace: TracebackType | None) -> tuple[bytes, int] | None:
-    """Return source and line of the innermost function of Lua that an error came through."""
+    """Return the chunk name and line of the innermost Lua function in a traceback."""
     place = None
     while trace is not None:
         frame = trace.tb_frame

@@ -1,4 +1,4 @@
-"""What a script needs of the database that runs it."""
+"""The interface between a script and the database that runs it."""
 
 from __future__ import annotations
 
@@ -9,25 +9,27 @@ from balsadb.util.compiled import mypyc_attr
 
 
 class Forms(NamedTuple):
-    """The caller's types of replies.
+    """The host's reply classes.
 
-    Bytes, whole numbers, floats, booleans, None and lists stand for themselves.
+    Bytes, integers, floats, booleans, None and lists are replies as they are.
     """
 
     status: Callable[[bytes], Any]
-    """A simple string, with its `text`."""
+    """A simple string; has the attribute `text`."""
     error: Callable[[bytes], Any]
-    """An error, with its `text`: code and message."""
+    """An error reply; its attribute `text` has the code and the message."""
     null_array: Callable[[], Any]
-    """The absent array."""
+    """RESP's null array."""
     mapping: Callable[[list[tuple[Any, Any]]], Any]
-    """Keys with values, with its `pairs`."""
+    """A map; has the attribute `pairs`."""
     distinct: Callable[[list[Any]], Any]
-    """A set, with its `items`."""
+    """A set; has the attribute `items`."""
     pairs: Callable[[list[tuple[Any, Any]]], Any]
-    """Members with what belongs to each, with its `pairs`: in RESP2 a flat array, in RESP3 one of pairs."""
+    """Members with their values, in the attribute `pairs`: a flat array in RESP2, an array of pairs
+    in RESP3.
+    """
     lines: Callable[[bytes], Any]
-    """A verbatim string, with its `text`."""
+    """A verbatim string; has the attribute `text`."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -35,7 +37,7 @@ class Host:
     """Runs the commands of a script. A base class, so that compiled code calls it directly."""
 
     def forms(self) -> Forms:
-        """Return the types of the replies."""
+        """Return the host's reply classes."""
         raise NotImplementedError
 
     def call(self, words: list[bytes]) -> Any:
@@ -43,24 +45,24 @@ class Host:
         raise NotImplementedError
 
     def is_ok(self, reply: object) -> bool:
-        """Tell whether a reply is known to say no more than OK."""
+        """Return whether a reply is known to be a plain OK."""
         return False
 
     def is_legacy(self) -> bool:
-        """Tell whether a run must take the steps and give the errors of release 0.3.0, which runs it, too."""
+        """Return whether step counts and errors must match release 0.3.0, whose nodes also run the script."""
         return False
 
     def looked(self) -> int:
-        """Return how many items commands have looked at since this was called last."""
+        """Return how many elements commands have read since the last call of this method."""
         return 0
 
     def seed(self) -> int:
-        """Return where the random numbers of the run begin."""
+        """Return the seed for the run's `math.random`."""
         return 0
 
     def may(self, words: list[bytes]) -> bool | None:
-        """Tell whether the user may run a command; None if there is no such command."""
+        """Return whether the user may run a command, or None if there is no such command."""
         return True
 
     def log(self, level: int, text: bytes) -> None:
-        """Take a line of `redis.log`, whose level is from 0 (debug) to 3 (warning)."""
+        """Handle a message of `redis.log`. Levels range from 0 (debug) to 3 (warning)."""

@@ -1,53 +1,59 @@
-"""What a script may use. All replicas must agree on these, so none is an option of a node (rule S4)."""
+"""Resource limits of scripts. All replicas must agree on them, so none is configurable (rule S4)."""
 
 from __future__ import annotations
 
 from typing import Final
 
 SOURCE_BYTES_MAX: Final = 128 * 1024
-"""Length of a script's text."""
+"""Maximum size of a script's source."""
 LINES_MAX: Final = 20_000
-"""Lines of Python that a script may become. A usual line of Lua is three to ten."""
+"""Maximum number of generated Python lines. A typical line of Lua becomes three to ten."""
 LINE_STEPS: Final = 600
-"""What such a line costs if the script itself has made the text,"""
+"""Steps charged per generated Python line when a script calls `load` or `loadstring`."""
 SOURCE_STEPS: Final = 200
-"""and what each byte of that text does."""
+"""Steps charged per source byte when a script calls `load` or `loadstring`."""
 STEPS_MAX: Final = 4_000_000
-"""What one run may take. An operation is a step or some, and so are BYTES_A_STEP bytes of new memory."""
+"""The step budget of one run. An operation costs a step or a few; allocating BYTES_A_STEP bytes costs one."""
 BYTES_A_STEP: Final = 16
-"""New memory that costs as much as a step."""
+"""Allocated bytes that cost one step."""
 SHORT_BYTES_MAX: Final = 64
-"""Strings up to here are paid for by the operation that makes them."""
+"""Strings up to this length cost no steps beyond those of the operation that creates them."""
 REST_A_STEP: Final = 8
-"""Values of `...` that cost a step when they are handed on."""
+"""Passing on `...` costs one step per this many values."""
 WORD_STEPS: Final = 2
 FREE_WORDS: Final = 4
 WORD_BYTES_A_STEP: Final = 128
-"""What each word of a command costs behind the first ones, and how many bytes of all words cost a step."""
+"""A command costs WORD_STEPS per argument after the first FREE_WORDS, and a step per
+WORD_BYTES_A_STEP bytes.
+"""
 ITEM_STEPS: Final = 4
-"""The commands of a run may look at one item for this many steps that it may take. A legacy run pays them."""
+"""A run's commands may read one element per this many steps of its budget. Only a legacy run is
+charged them.
+"""
 DEPTH_MAX: Final = 2_000
-"""Calls inside one another."""
+"""Maximum call depth."""
 LIBRARY_CALL_DEPTH: Final = 10
-"""What a call counts for that a library function or a metamethod makes: 200 of them are possible, as in
-Lua."""
+"""Call depth counted for a call from a library function or to a metamethod. It allows 200 levels,
+as in Lua.
+"""
 WORD_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Length of a word of a command that it gives, as for clients."""
+"""Maximum size of a command argument, the same as for clients."""
 REPLY_DEPTH_MAX: Final = 100
-"""Tables inside one another that a script may return."""
+"""Maximum nesting depth of the tables that a script returns."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of all strings in its reply, as for other commands. One string can stand there many times."""
+"""Maximum total size of the strings in a reply, as for other commands. One string can occur many times."""
 
 SYNTAX_LEVELS_MAX: Final = 200
-"""Blocks and expressions inside one another, as in Lua."""
+"""Maximum nesting depth of blocks and expressions, as in Lua."""
 BLOCKS_MAX: Final = 80
-"""Blocks inside one another in one function. Python reads no more than 100."""
+"""Maximum nesting depth of blocks in one function. Python allows 100 levels of indentation."""
 LOOPS_MAX: Final = 15
-"""Loops inside one another in one function. Python compiles no more than 20 with what is around and in
-them."""
+"""Maximum nesting depth of loops in one function. Python allows 20 nested blocks, including
+generated ones.
+"""
 CHAIN_MAX: Final = 200
-"""Operators, calls and fields in a row, each of which takes what stands to its left."""
+"""Maximum length of a left-associative chain of operators, calls and index expressions."""
 LOCALS_MAX: Final = 200
-"""Local variables that can be seen at one place of a function, as in Lua."""
+"""Maximum number of local variables in scope at once in a function, as in Lua."""
 UPVALUES_MAX: Final = 60
-"""Variables of surrounding functions that a function uses, as in Lua."""
+"""Maximum number of upvalues of a function, as in Lua."""

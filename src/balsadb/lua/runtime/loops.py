@@ -1,4 +1,4 @@
-"""The numbers of `for i = first, last, step`, and what its rounds cost."""
+"""The numeric `for` loop: the values of its control variable, and the steps that its iterations cost."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import Value
 
 _BLOCKS: Final = (8, 64, 512)
-"""Rounds of a loop that are paid for together: few at first, as many loops end early."""
+"""Iterations are charged in batches of these sizes: small ones first, because many loops exit early."""
 _WHOLE: Final = 2.0**53
-"""Whole numbers from here on have gaps between them."""
+"""Above this, a double cannot represent every integer."""
 
 
 def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) -> Iterable[float]:
-    """Return the numbers of a loop, each of whose rounds takes `steps`."""
+    """Return the values of a numeric `for` loop, charging `steps` for each iteration."""
     start, end, by = _bound(b"initial value", first), _bound(b"limit", last), _bound(b"step", step)
-    start = start - by + by  # as Lua begins
+    start = start - by + by  # rounds as Lua's FORPREP and FORLOOP do
     if math.isnan(start) or math.isnan(end):
         return ()
     if start == 1.0 and by == 1.0 and end <= _BLOCKS[1]:
@@ -48,12 +48,12 @@ def _bound(name: bytes, value: Value) -> float:
 
 
 def _is_whole(number: float) -> bool:
-    """Tell whether a number is whole, and so small that the sum of a short loop is exact."""
+    """Return whether a number is an integer so small that a short loop adds it up without rounding."""
     return abs(number) < _WHOLE / 16 and number == float(int(number))
 
 
 def _blocks(run: Run, steps: int, number: float, end: float, step: float) -> Iterator[Iterable[float]]:
-    """Yield the numbers of a loop in blocks."""
+    """Yield the values of a loop in batches, charging for each batch in advance."""
     sizes = chain(_BLOCKS, repeat(_BLOCKS[-1]))
     whole = number.is_integer() and step.is_integer() and step != 0 and max(abs(end), abs(number)) < _WHOLE
     left = int((end - number) // step) + 1 if whole else 0

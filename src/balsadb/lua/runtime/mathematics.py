@@ -1,8 +1,8 @@
-"""Powers, logarithms and angles, alike to the last bit on every machine.
+"""Powers, logarithms and trigonometric functions with bit-identical results on every machine.
 
-Python asks the C library of its system for these, and libraries differ in the last bit. Replicas may run on
-different systems, so here the same is calculated with whole numbers and decimals, and rounded once (rule S4).
-That takes some ten microseconds.
+Python takes these from the system's C library, and C libraries differ in the last bit. Replicas may run on
+different systems, so the results are computed here with integers and decimals, and rounded once (rule S4). A
+call takes some tens of microseconds.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from typing import Final
 from balsadb.lua.runtime.values import Again
 
 _DIGITS: Final = 40
-"""A double has 17, so that a result is as good as never halfway between two of them."""
+"""Decimal working precision. A double has 17 digits, so the final rounding is almost never ambiguous."""
 _CONTEXT: Final = Context(prec=_DIGITS, Emin=-99_999, Emax=99_999)
 _LN_MAX: Final = 750.0
-"""The exponential of more is infinite, and of less than its negative zero."""
+"""exp(x) overflows a double above this, and underflows to zero below its negative."""
 _SMALL: Final = 1e-8
-"""From here on two terms of a series are exact enough."""
+"""Below this, two terms of a Taylor series are accurate enough."""
 _WHOLE_MAX: Final = 64
-"""Powers up to here are calculated exactly."""
+"""Integer exponents up to this are computed exactly."""
 
 
 def power(base: float, exponent: float) -> float:
@@ -48,7 +48,7 @@ def power(base: float, exponent: float) -> float:
 
 
 def _power_of_extremes(base: float, exponent: float) -> float:
-    """Raise zero or infinity, or to infinity: the C standard says what comes out."""
+    """Compute a power with a zero base or a non-finite operand, whose result the C standard specifies."""
     try:
         return math.pow(base, exponent)
     except ValueError:  # zero to a negative power
@@ -121,17 +121,17 @@ def _hyperbolic_sine(number: Decimal) -> Decimal:
     return _CONTEXT.divide(_CONTEXT.subtract(up, _CONTEXT.divide(Decimal(1), up)), Decimal(2))
 
 
-# --------------------------------------------------------------------------------- angles
-# Numbers are whole multiples of 2 ** -_BITS.
+# --------------------------------------------------------------------------- trigonometry
+# Fixed-point arithmetic: an integer n represents n * 2 ** -_BITS.
 
 _BITS: Final = 256
 _ONE: Final = 1 << _BITS
 _PI_BITS: Final = 1_300
-"""The largest double has 1,024 bits before the point, and that many more than _BITS are needed of pi."""
+"""Precision of pi. Range reduction of the largest double needs 1,024 bits more than _BITS."""
 
 
 def _inverse_tangent_of_part(part: int, one: int) -> int:
-    """Return the angle whose tangent is 1 / part."""
+    """Return atan(1 / part) in fixed point, scaled by `one`."""
     total = term = one // part
     number, sign = 3, -1
     while term:
@@ -152,7 +152,7 @@ _PI: Final = _make_pi()
 
 
 def _sine_and_cosine(value: float) -> tuple[int, int]:
-    """Return both for a finite number."""
+    """Return the sine and cosine of a finite number, in fixed point."""
     top, bottom = value.as_integer_ratio()
     half_pi = _PI >> 1
     quarter, rest = divmod((top << _PI_BITS) // bottom, half_pi)
@@ -195,8 +195,8 @@ def tan(value: float) -> float:
 
 
 def _angle(sine: int, cosine: int) -> int:
-    """Return the angle of a point that lies right of the origin, between minus and plus half of pi."""
-    # Halving the angle makes the series short.
+    """Return atan(sine / cosine) in fixed point, between -pi/2 and pi/2. `cosine` must not be negative."""
+    # Halving the angle makes the series converge faster.
     halvings = 3
     for _ in range(halvings):
         cosine += math.isqrt(sine * sine + cosine * cosine)
@@ -214,7 +214,7 @@ def atan2(y: float, x: float) -> float:
     if y != y or x != x:
         return math.nan
     if not y or not x or math.isinf(y) or math.isinf(x):
-        return math.atan2(y, x)  # a multiple of a quarter of pi: no library can miss it
+        return math.atan2(y, x)  # a multiple of pi/4, on which all C libraries agree
     (y_top, y_bottom), (x_top, x_bottom) = y.as_integer_ratio(), x.as_integer_ratio()
     sine, cosine = y_top * x_bottom, abs(x_top) * y_bottom
     ratio = abs(sine) / cosine if abs(sine) < cosine << 1000 else math.inf
@@ -243,7 +243,7 @@ def acos(value: float) -> float:
 
 
 def _of_circle(value: float, from_top: bool) -> float:
-    """Return the angle of a point of the circle of which one coordinate is known."""
+    """Return acos(value) if `from_top`, or else asin(value)."""
     if abs(value) < _SMALL**2 and not from_top:
         return value
     top, bottom = value.as_integer_ratio()

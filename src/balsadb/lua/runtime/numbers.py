@@ -1,4 +1,4 @@
-"""Numbers as texts and as integers of C, and texts as numbers."""
+"""Conversions between Lua numbers, strings and C integers."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from balsadb.lua.runtime.values import Again, Value
 from balsadb.util.doubles import format_whole, parse_plain, shortest
 
 COUNTED: Final[tuple[Value, ...]] = tuple(map(float, range(1, 1025)))
-"""The first numbers, for arrays and loops."""
+"""Preallocated floats from 1 to 1,024, for array keys and loop counters."""
 _UNDERSCORE: Final = 0x5F
 _NOT_A_NUMBER: Final = b"-nan"
-"""As Redis writes 0/0 on the usual processors. The sign tells nothing, and differs between processors."""
+"""NaN as Redis prints 0/0 on common CPUs. It is fixed, because the sign of a NaN differs between CPUs."""
 _NUMBER_BYTES_MAX: Final = 1_000
-"""A longer text is none, whatever it says: to read it would take long."""
+"""Longer strings are never converted to numbers, because parsing them would take too long."""
 _HEXADECIMAL: Final = re.compile(
     rb"\s*+([+-]?0[xX](?:[0-9a-fA-F]++\.?[0-9a-fA-F]*+|\.[0-9a-fA-F]++)(?:[pP][+-]?\d++)?)\s*+"
 )
 
 
 def number_at(place: int) -> Value:
-    """Return a place from 1 on as a key: the very object that a table has, which it finds soonest."""
+    """Return a 1-based index as a table key. Small ones are shared objects, which dicts match by identity."""
     return COUNTED[place - 1] if place <= len(COUNTED) else float(place)
 
 
 def number_text(number: Value) -> bytes:
-    """Return a number as Lua writes it: with up to 14 digits. Raises TypeError for anything else."""
+    """Format a number as Lua does, with up to 14 digits. Raises TypeError for any other type."""
     if not isinstance(number, float):
         raise Again
     if 1.0 <= number < 1e14 and (text := format_whole(number)) is not None:
@@ -35,13 +35,13 @@ def number_text(number: Value) -> bytes:
 
 
 def number_word(number: float) -> bytes:
-    """Return a number as a word of a command."""
+    """Format a number as a command argument."""
     whole = format_whole(number)
     return shortest(number) if whole is None else whole
 
 
 def parse_number(text: bytes) -> float | None:
-    """Return the number that a text stands for, or None. As in C, a text ends at its first NUL."""
+    """Parse a string as a number, or return None. As in C, the string ends at its first NUL."""
     if len(text) > _NUMBER_BYTES_MAX:
         return None
     plain = parse_plain(text)
@@ -63,14 +63,14 @@ def parse_number(text: bytes) -> float | None:
 
 
 def to_number(value: Value) -> float | None:
-    """Return a number, or what a text stands for, or None."""
+    """Coerce a number or a numeric string to a number. Return None for anything else."""
     if type(value) is float:
         return value
     return parse_number(value) if type(value) is bytes else None
 
 
 def number_of(text: Value) -> float:
-    """Return the number that a string stands for."""
+    """Parse a numeric string on a fast path. Raises Again for anything else."""
     number = parse_number(text) if isinstance(text, bytes) else None
     if number is None:
         raise Again
@@ -78,7 +78,7 @@ def number_of(text: Value) -> float:
 
 
 def to_string(value: Value) -> bytes | None:
-    """Return a string, or the text of a number, or None."""
+    """Coerce a string or a number to a string. Return None for anything else."""
     if type(value) is bytes:
         return value
     return number_text(value) if type(value) is float else None
@@ -88,17 +88,17 @@ _LONG: Final = 2.0**63
 
 
 def to_long(number: float) -> int:
-    """Return what C makes of a number: 64 bits without the fraction, the lowest ones if it does not fit."""
+    """Cast a number to a signed 64-bit integer as C does: truncated, or the minimum value if out of range."""
     return int(number) if -_LONG <= number < _LONG else -(1 << 63)
 
 
 def to_natural(number: float) -> int:
-    """Return what C makes of a number that shall have no sign."""
+    """Cast a number to an unsigned 64-bit integer as C does."""
     if not number >= _LONG:
         return to_long(number) % (1 << 64)
     return int(number) if number < 2 * _LONG else 0
 
 
 def to_int(number: float) -> int:
-    """Return the lower 32 bits of that, with their sign."""
+    """Return the low 32 bits of `to_long(number)` as a signed integer."""
     return ((to_long(number) + (1 << 31)) & 0xFFFFFFFF) - (1 << 31)

@@ -1,6 +1,6 @@
-"""Lua's operations with all their rules: texts that stand for numbers, metamethods, errors.
+"""Lua's operators with their full semantics: string coercion, metamethods and errors.
 
-Generated code handles the usual cases inline and comes here for the rest.
+Generated code handles the common cases inline and calls these functions for the rest.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ from balsadb.lua.runtime.values import (
 )
 
 Name = tuple[bytes, bytes]
-"""What an operand is in the script: kind and name, as in `Site`."""
+"""How error messages refer to an operand: its kind and name, as in `Site`."""
 NAMELESS: Final[Name] = b"", b""
 _CHAIN_MAX: Final = 100
-"""Tables that are asked one after the other for a key, through their metatables."""
+"""Maximum length of an `__index` or `__newindex` chain."""
 STRING_METATABLE: Final = FrozenTable()
-"""Holds the string library as `__index`."""
+"""The metatable of all strings. Its `__index` is the string library."""
 GLOBAL_METATABLE: Final = FrozenTable()
-"""Holds a function that refuses global variables which there are not."""
+"""The metatable of the globals table. Its `__index` raises an error for undefined variables."""
 
 
 def metatable_of(value: Value) -> Table | None:
@@ -54,25 +54,25 @@ def metatable_of(value: Value) -> Table | None:
 
 
 def metamethod(value: Value, event: bytes) -> Value:
-    """Return what a value's metatable has for an event."""
+    """Return a value's metamethod for an event, or None."""
     metatable = metatable_of(value)
     return None if metatable is None else get(metatable, event)
 
 
 def is_true(value: Value) -> bool:
-    """Tell whether a condition holds: everything but nil and false does."""
+    """Return a value's truth in Lua: everything but nil and false is true."""
     return value is not None and value is not FALSE
 
 
 def first(result: Value) -> Value:
-    """Return the only value that an expression takes from what a function has returned."""
+    """Truncate a function's results to one value."""
     if type(result) is tuple:
         return result[0] if result else None
     return result
 
 
 def call(run: Run, function: Function, *arguments: Value) -> Value:
-    """Call a function from the library or for a metamethod. Returns what it returns."""
+    """Call a Lua value from a library function or as a metamethod, and return its results."""
     if type(function) is not FunctionType:
         handler = metamethod(function, b"__call")
         if type(handler) is not FunctionType:
@@ -88,20 +88,20 @@ def call(run: Run, function: Function, *arguments: Value) -> Value:
 
 
 _LONG: Final = 1_024
-"""Strings up to here are compared in no time."""
+"""Comparing strings up to this length costs no extra steps."""
 _BYTES_A_STEP: Final = 256
-"""What is compared in a step."""
+"""Bytes compared per step."""
 
 
 def weigh(run: Run, value: Value) -> Value:
-    """Return a value that is compared with others, or looked up. A long string has its price."""
+    """Charge steps for comparing or looking up a value if it is a long string. Return the value."""
     if type(value) is bytes and len(value) > _LONG:
         run.steps -= len(value) // _BYTES_A_STEP
     return value
 
 
 _LINK_STEPS: Final = 10
-"""What another table costs that is asked for a key."""
+"""Steps charged for each table in an `__index` or `__newindex` chain."""
 
 
 def index(run: Run, value: Value, key: Value, name: Name = NAMELESS) -> Value:
@@ -135,7 +135,7 @@ def store(run: Run, target: Value, key: Value, value: Value, name: Name = NAMELE
             raise runtime_error(b"Attempt to modify a readonly table")
         if type(target) in TABLES:
             handler = metamethod(target, b"__newindex") if get(target, key) is None else None
-            if handler is None or key is None or key != key:  # no metamethod is asked about what is no key
+            if handler is None or key is None or key != key:  # nil and NaN are invalid keys
                 put(run, target, key, value)
                 return
         else:
@@ -159,11 +159,11 @@ def put(run: Run, table: Table, key: Value, value: Value) -> None:
 
 
 ELEMENT_STEPS: Final = 8
-"""What a new element of a table costs: it takes some 130 bytes."""
+"""Steps charged for a new table element, which takes about 130 bytes."""
 
 
 def length_of(run: Run, value: Value, name: Name) -> Value:
-    """Return `#value` of anything."""
+    """Return `#value` for any type, using `__len` where it applies."""
     if type(value) is bytes or type(value) in TABLES:
         return length(run, value)
     handler = metamethod(value, b"__len")
@@ -176,7 +176,7 @@ def length_of(run: Run, value: Value, name: Name) -> Value:
 
 
 def divide(left: float, right: float) -> float:
-    """Divide as C does, also by zero."""
+    """Divide as C does: division by zero gives an infinity or NaN."""
     if right:
         return left / right
     if not left or left != left:
@@ -185,7 +185,7 @@ def divide(left: float, right: float) -> float:
 
 
 def modulo(left: float, right: float) -> float:
-    """Return what is left of `left` when `right` is taken away as often as it fits."""
+    """Return `left % right` as Lua 5.1 defines it: `left - floor(left / right) * right`."""
     if type(left) is not float or type(right) is not float:
         raise Again
     quotient = divide(left, right)
@@ -195,10 +195,10 @@ def modulo(left: float, right: float) -> float:
 
 
 HARD_STEPS: Final = 500
-"""What takes a logarithm, a power or an angle."""
+"""Steps charged for a logarithm, a general power or a trigonometric function."""
 _EASY_POWER_MAX: Final = 32.0
 _EASY_POWER_STEPS: Final = 40
-"""A small whole power is a few multiplications."""
+"""Steps charged for a small integer exponent, which needs only a few multiplications."""
 ARITHMETIC: Final[dict[bytes, Callable[[float, float], float]]] = {
     b"__add": float.__add__,
     b"__sub": float.__sub__,
@@ -211,7 +211,7 @@ ARITHMETIC: Final[dict[bytes, Callable[[float, float], float]]] = {
 
 
 def raise_to(run: Run, base: float, exponent: float) -> float:
-    """Return `base ^ exponent`, which has its price where no processor does it."""
+    """Return `base ^ exponent`, charging extra steps unless it is a square or a square root."""
     if type(exponent) is float and exponent != 2.0 and exponent != 0.5:
         is_easy = 0.0 < exponent <= _EASY_POWER_MAX and exponent.is_integer()
         run.steps -= _EASY_POWER_STEPS if is_easy else HARD_STEPS
@@ -219,7 +219,7 @@ def raise_to(run: Run, base: float, exponent: float) -> float:
 
 
 def arithmetic(run: Run, event: bytes, left: Value, right: Value, names: tuple[Name, Name]) -> Value:
-    """Return `left + right` and so on."""
+    """Apply the arithmetic operator of `event`, with string coercion and metamethods."""
     a, b = to_number(left), to_number(right)
     if a is not None and b is not None:
         return raise_to(run, a, b) if event == b"__pow" else ARITHMETIC[event](a, b)
@@ -233,7 +233,9 @@ def arithmetic(run: Run, event: bytes, left: Value, right: Value, names: tuple[N
 
 
 def concatenate(run: Run, values: list[Value], names: list[Name]) -> Value:
-    """Return `a .. b .. c`: from the right, as many strings and numbers as there are at a time."""
+    """Return `a .. b .. c`. As in Lua, it works from the right and joins adjacent strings and numbers at
+    once.
+    """
     values = values[:]
     while len(values) > 1:
         left, right = to_string(values[-2]), to_string(values[-1])

@@ -1,8 +1,8 @@
-"""Lua's patterns.
+"""Lua's pattern matching.
 
-A pattern becomes a chain of functions. Each takes a match and a place, looks at its own piece of the text,
-and asks the next one about what follows; the last one returns where the match ends. The order in which ways
-are tried is Lua's, and so are the errors: a malformed piece is one only when a match gets there.
+A pattern compiles to a chain of closures. Each takes the match state and a position, matches its own pattern
+item, and calls the next one for the rest; the last returns the end of the match. Backtracking order and
+errors are Lua's: a malformed item raises only when a match reaches it.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from balsadb.lua.runtime.limits import SHORT_BYTES_MAX
 from balsadb.lua.runtime.run import Run
 
 CAPTURES_MAX: Final = 32
-"""As in Lua."""
+"""Maximum number of captures in a pattern, as in Lua."""
 CHOICES_MAX: Final = 200
-"""Pieces of a pattern besides characters and captures."""
+"""Maximum number of pattern items other than single characters and captures."""
 _READ_STEPS: Final = 100
 _BYTE_STEPS: Final = 20
-"""What it costs to read a pattern, and each byte of it."""
+"""Compiling a pattern costs _READ_STEPS, plus _BYTE_STEPS for each of its bytes."""
 _WINDOW: Final = 256
 _OPEN: Final = -1
 _POSITION: Final = -2
 
 
 class PatternError(Exception):
-    """A pattern that means nothing."""
+    """A malformed pattern."""
 
     def __init__(self, text: bytes) -> None:
         self.text = text
 
 
 class Match:
-    """One attempt."""
+    """The state of one match attempt: the subject string and the bounds of the captures."""
 
     def __init__(self, run: Run, text: bytes, size: int) -> None:
         self.run = run
@@ -43,7 +43,7 @@ class Match:
         self.ends = [_OPEN] * size
 
     def capture(self, number: int, start: int, end: int) -> bytes | float:
-        """Return a capture. The whole match stands for the first one if there is none."""
+        """Return a capture. If the pattern has none, the whole match counts as the first."""
         if number >= len(self.starts):
             if number:
                 raise PatternError(b"invalid capture index")
@@ -55,7 +55,7 @@ class Match:
         return self.text[self.starts[number] : self.ends[number]]
 
     def captures(self, start: int, end: int, whole: bool = True) -> tuple[bytes | float, ...]:
-        """Return all captures, or the whole match if there is none and it is wanted."""
+        """Return all captures. If the pattern has none and `whole` is set, return the whole match."""
         size = len(self.starts) or int(whole)
         return tuple(self.capture(number, start, end) for number in range(size))
 
@@ -64,12 +64,12 @@ Step: TypeAlias = Callable[[Match, int], int | None]
 
 
 class Pattern:
-    """One pattern, without the `^` that binds it to a place."""
+    """A compiled pattern, without its `^` anchor."""
 
     def __init__(self, source: bytes) -> None:
         self._source = source.partition(b"\0")[0] + b"\0"
         self._steps: list[Callable[[Step], Step] | bytes] = []
-        """Pieces; bytes stand for one character that is one of them."""
+        """The pattern items. A bytes object matches one character out of that set."""
         self.captures = 0
         self._open: list[int] = []
         self._choices = 0
@@ -80,15 +80,15 @@ class Pattern:
         self._match = step
 
     def match(self, run: Run, text: bytes, start: int) -> tuple[int, Match] | None:
-        """Return where a match that begins at `start` ends."""
+        """Match at `start`. Return the end position and the captures, or None."""
         match = Match(run, text, self.captures)
         end = self._match(match, start)
         return None if end is None else (end, match)
 
-    # ----------------------------------------------------------------------- reading
+    # ----------------------------------------------------------------------- parsing
 
     def _joined(self) -> list[Callable[[Step], Step]]:
-        """Return the pieces, with all characters in a row as one: each takes a call of Python."""
+        """Return the items, with each run of single characters merged into one to save Python calls."""
         found: list[Callable[[Step], Step]] = []
         row: list[bytes] = []
         for piece in self._steps:
@@ -104,7 +104,7 @@ class Pattern:
         return found
 
     def _read(self) -> None:
-        """Turn the source into steps, up to its end or the first error."""
+        """Parse the pattern into items, up to its end or its first error."""
         source, at = self._source, 0
         try:
             while source[at]:
@@ -114,7 +114,7 @@ class Pattern:
             self._steps.append(lambda _: lambda match, at: _fail(text))
 
     def _piece(self, at: int) -> int:
-        """Read the piece at a place of the source; return where the next one begins."""
+        """Parse the pattern item at `at`, and return the position of the next one."""
         source = self._source
         match source[at : at + 1], source[at + 1 : at + 2]:
             case b"(", after:
@@ -157,7 +157,7 @@ class Pattern:
         return end + 1
 
     def _count(self) -> None:
-        """Count a piece that is more than a character: it is called by the one before."""
+        """Count an item towards CHOICES_MAX: each one adds a Python stack frame to a match."""
         self._choices += 1
         if self._choices > CHOICES_MAX:
             raise PatternError(b"pattern has more than %d repetitions" % CHOICES_MAX)
@@ -172,7 +172,7 @@ class Pattern:
         return at + is_position
 
     def _class_end(self, at: int) -> int:
-        """Return where a character or a class ends."""
+        """Return the position after the character or character class that starts at `at`."""
         source = self._source
         sign = source[at : at + 1]
         if sign == b"%":
@@ -190,7 +190,7 @@ class Pattern:
                 return at + 1
 
     def _members(self, at: int, end: int) -> bytes:
-        """Return all bytes that a character or a class stands for."""
+        """Return the set of bytes that a character or character class matches."""
         source = self._source
         sign = source[at : at + 1]
         if sign == b".":
@@ -235,7 +235,9 @@ def _without(members: bytes | bytearray) -> bytes:
 
 
 def _class(letter: int) -> bytes:
-    """Return the bytes of `%d`, of `%D` all others, and of `%.` the dot."""
+    """Return the bytes that `%` and a character match: a class (`%d`), its complement (`%D`) or a literal
+    (`%.`).
+    """
     sign = bytes([letter])
     members = _CLASSES.get(sign.lower())
     if members is None:
@@ -247,11 +249,11 @@ def _fail(text: bytes) -> int | None:
     raise PatternError(text)
 
 
-# -------------------------------------------------------------------------------- pieces
+# ------------------------------------------------------------------------- pattern items
 
 
 def _row(row: list[bytes]) -> Callable[[Step], Step]:
-    """Return the piece that takes a character of each."""
+    """Return the item that matches consecutive characters, one from each set in `row`."""
     size, is_text, text_steps = len(row), all(len(members) == 1 for members in row), len(row) >> 10
     wanted = b"".join(row) if is_text else b""
 
@@ -278,7 +280,7 @@ def _row(row: list[bytes]) -> Callable[[Step], Step]:
 
 
 def _reach(match: Match, at: int, members: bytes) -> int:
-    """Return how far a text consists of members."""
+    """Return the end of the run of bytes from `members` that starts at `at`."""
     text = match.text
     start = at
     if members is _ALL:
@@ -294,7 +296,7 @@ def _reach(match: Match, at: int, members: bytes) -> int:
 
 
 def _longest(least: int, most: int | None = None) -> Callable[[bytes], Callable[[Step], Step]]:
-    """Return the piece that takes as much as it can, and then less."""
+    """Return a greedy repetition, which matches as much as possible and then backtracks."""
 
     def piece(members: bytes) -> Callable[[Step], Step]:
         def make(after: Step) -> Step:
@@ -415,7 +417,7 @@ def _repetition(number: int) -> Callable[[Step], Step]:
 
 
 _CACHED_BYTES_MAX: Final = 256
-"""A longer pattern is read each time, as it is paid for."""
+"""Longer patterns are not cached. They are compiled, and charged for, on every use."""
 
 
 @lru_cache(512)
@@ -424,7 +426,7 @@ def _read(source: bytes) -> Pattern:
 
 
 def compiled(run: Run, source: bytes) -> Pattern:
-    """Return the pattern of a source. Reading it has its price, once in a run; a long one each time."""
+    """Return a compiled pattern. A short one is charged for once per run, a long one on every use."""
     if source not in run.notes.patterns:
         run.spend(_READ_STEPS + _BYTE_STEPS * len(source))
         if len(source) <= SHORT_BYTES_MAX:

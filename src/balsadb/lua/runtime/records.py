@@ -1,4 +1,4 @@
-"""What the state holds of a library. Not compiled: the decoder of the state needs the types of the fields."""
+"""The stored form of a function library. Not compiled by mypyc: decoding it needs the field annotations."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Described(NamedTuple):
-    """What FUNCTION LIST says of a function."""
+    """A function's metadata, as FUNCTION LIST reports it."""
 
     name: bytes
     description: bytes | None = None
@@ -14,7 +14,7 @@ class Described(NamedTuple):
 
 
 class Kept(NamedTuple):
-    """All that has to be kept of a library: it is read again when one of its functions is called."""
+    """A library as it is stored. Its source is compiled again when one of its functions is called."""
 
     name: bytes
     source: bytes

@@ -1,4 +1,4 @@
-"""Replies of commands as values of Lua, and the other way round, both as Redis does it."""
+"""Conversion of replies to Lua values and back, by Redis' rules."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
 from balsadb.util.doubles import shortest
 
-_TABLE: Final = Table  # an imported name is looked up each time, compiled or not
+_TABLE: Final = Table  # a local alias saves a lookup per use, compiled or not
 
 
 def error_table(text: bytes) -> Table:
-    """Return an error as scripts see it."""
+    """Return an error reply as a Lua table with the field `err`."""
     return Table({b"err": text})
 
 
@@ -24,7 +24,7 @@ def error_table(text: bytes) -> Table:
 
 
 def from_reply(run: Run, reply: Any) -> Value:
-    """Return what a command has answered as a value of Lua."""
+    """Convert a command's reply to a Lua value."""
     kind = type(reply)
     if kind is bytes:
         run.spend_bytes(len(reply))
@@ -74,12 +74,12 @@ _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
 def _line(text: bytes) -> bytes:
-    """Return a text as a simple string can have it."""
+    """Make a string safe for a simple string reply: cut it at NUL, and replace CR and LF with spaces."""
     return text.partition(b"\0")[0].translate(_LINE_ENDS)
 
 
 def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
-    """Return a value of Lua as a reply."""
+    """Convert a Lua value to a reply."""
     if type(value) is bytes:
         run.answer(len(value))
         return value
@@ -113,7 +113,9 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
 
 
 def _special(run: Run, table: Table, depth: int) -> Any:
-    """Return what a table with one of Redis' fields stands for, or None."""
+    """Convert a table with one of Redis' special fields (`err`, `ok`, `map`, ...) to a reply, or
+    return None.
+    """
     forms = run.host.forms()
     verbatim: Value
     fields: Value

@@ -1,4 +1,4 @@
-"""What one run of a script has: the client's words, what it may still use, and its own random numbers."""
+"""The state of one run of a script: KEYS and ARGV, the remaining step budget, and the random generator."""
 
 from __future__ import annotations
 
@@ -17,108 +17,110 @@ if TYPE_CHECKING:
     from balsadb.lua.stdlib.registration import Registered
 
 FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
-"""Python frames that a run may take: twelve for a call of Lua at most, and a pattern or a command on top."""
+"""Python stack frames that a run may need: at most twelve per Lua call, plus a pattern match or a command."""
 
 
 class Notes:
-    """What library functions remember during a run."""
+    """Per-run state of the library functions."""
 
     def __init__(self) -> None:
         self.names: dict[Value, int] = {}
-        """The numbers that stand for addresses in texts."""
+        """The serial numbers that `tostring` prints instead of addresses."""
         self.patterns: set[bytes] = set()
-        """The patterns that the script has paid for."""
+        """The patterns whose compilation has been charged in this run."""
         self.walks: dict[Table, Walk] = {}
-        """The tables that `next` goes through."""
+        """The iteration state of each table that `next` is traversing."""
         self.json: Settings | None = None
 
 
 class Run:
-    """The first argument of every function."""
+    """The state of one run, passed as the first argument to every Lua and library function."""
 
     load: Callable[[Run, bytes, bytes], Function]
-    """Reads a text that the script has made."""
+    """Compiles source for `load` and `loadstring`."""
     suspend: Function
     """`coroutine.yield`, for scripts that may have coroutines."""
     keys: Table | list[bytes | None]
-    """What a script calls KEYS,"""
+    """The script's KEYS."""
     arguments: Table | list[bytes | None]
-    """and ARGV. The functions of a library get both as arguments."""
+    """The script's ARGV. Library functions receive keys and arguments as parameters instead."""
     environment: Table
-    """The global variables, for a script that may treat them as a table."""
+    """The globals table. It is set only for scripts that access their environment dynamically."""
 
     def __init__(self, host: Host, steps: int = STEPS_MAX) -> None:
         self.steps = self.steps_max = steps
-        """What is left of them."""
+        """`steps` is the remaining budget, and `steps_max` the initial one."""
         self.host = host
         self.depth = 0
-        """Calls inside one another."""
+        """The current call depth."""
         self.is_legacy = host.is_legacy()
         self.looked = 0
-        """Items that its commands have looked at, unless it has paid steps for them."""
+        """Elements that the run's commands have read. A legacy run is charged steps for them instead."""
         self.answered = 0
-        """Bytes of the strings in the reply."""
+        """Total size of the strings in the reply, in bytes."""
         self.resp3 = False
-        """Whether the script has asked for replies as RESP3 has them."""
+        """Whether the script has called `redis.setresp(3)`."""
         self.random: int | None = None
-        """State of the random numbers, once there was one."""
+        """The state of `math.random`; None until it is first used or seeded."""
         self.coroutine: Coroutine | None = None
-        """What runs now, if that is one."""
+        """The running coroutine, or None in the main function."""
         self.registered: dict[bytes, Registered] | None = None
-        """Functions of the library that loads, if one does."""
+        """The functions registered so far while a library loads; None at other times."""
         self._notes: Notes | None = None
 
     def spend(self, steps: int) -> None:
-        """Count steps that a library function takes."""
+        """Charge steps to the budget. Raises LimitExceeded when it is used up."""
         self.steps -= steps
         if self.steps < 0:
             self.exhaust()
 
     def spend_bytes(self, size: int) -> None:
-        """Count new memory."""
+        """Charge steps for allocating `size` bytes."""
         self.steps -= size // BYTES_A_STEP
         if self.steps < 0:
             self.exhaust()
 
     def look(self, items: int) -> None:
-        """Count items that a command has looked at. Its words and its reply may tell nothing of them."""
+        """Count elements that a command has read, which the size of its arguments and reply may not
+        reflect.
+        """
         self.looked += items
         if self.looked * ITEM_STEPS > self.steps_max:
             text = b"ERR script ended because its commands looked at more than %d elements; nothing was done"
             raise LimitExceeded(text % (self.steps_max // ITEM_STEPS))
 
     def answer(self, size: int) -> None:
-        """Count strings of the reply."""
+        """Count `size` bytes of strings towards the limit on the size of the reply."""
         self.answered += size
         if self.answered > REPLY_BYTES_MAX:
             raise LimitExceeded(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
 
     def exhaust(self) -> None:
-        """End the run."""
+        """Abort the run because its step budget is used up."""
         raise LimitExceeded(
             b"ERR script ended because it took more than %d steps; nothing was done" % self.steps_max
         )
 
     def enter(self, levels: int = 1) -> None:
-        """Count a call, or something as deep."""
+        """Increase the call depth, for a call or for other recursion such as nested JSON."""
         self.depth += levels
         if self.depth > DEPTH_MAX:
             self.overflow()
 
     def overflow(self) -> None:
-        """Refuse a call that is too deep."""
+        """Raise Lua's stack overflow error."""
         raise runtime_error(b"stack overflow (more than %d calls inside one another)" % DEPTH_MAX)
 
     @property
     def notes(self) -> Notes:
-        """What the library remembers; most runs need nothing of it."""
+        """The per-run state of the library functions, created lazily because most runs don't need it."""
         if self._notes is None:
             self._notes = Notes()
         return self._notes
 
     @property
     def json(self) -> Settings:
-        """What the script has set for `cjson`."""
+        """The run's `cjson` settings."""
         notes = self.notes
         if notes.json is None:
             from balsadb.lua.stdlib.json import Settings

@@ -1,4 +1,4 @@
-"""What generated code calls, beside the functions of the library."""
+"""Helper functions that generated code calls, and the namespace in which it runs."""
 
 from __future__ import annotations
 
@@ -28,25 +28,26 @@ from balsadb.lua.runtime.values import (
 )
 
 _AGAIN_STEPS: Final = 40
-"""What it costs that a quick way fails: Python's error takes a microsecond."""
+"""Steps charged for falling back to the slow path: the Python exception takes about a microsecond."""
 
 
 def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
-    """Calculate an expression with all its rules."""
+    """Evaluate an expression on the slow path, with Lua's full semantics."""
     expression, names = slow
     run.spend(_AGAIN_STEPS)
     return expression.value(run, dict(zip(names, variables, strict=True)))
 
 
 def test_again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> bool:
-    """Tell whether a condition holds."""
+    """Evaluate a condition on the slow path."""
     return is_true(again(run, slow, *variables))
 
 
 def function_of(table: TableWithMetatable) -> Function:
-    """Return what is called for a table.
+    """Return a function that calls the table's `__call` metamethod.
 
-    It has no `__call__`: Python runs that through C, and each version bounds the depth of C otherwise.
+    Tables don't define Python's `__call__`: it recurses through C, whose depth limit differs between Python
+    versions.
     """
 
     def call_table(run: Run, *arguments: Value) -> Value:
@@ -58,28 +59,28 @@ def function_of(table: TableWithMetatable) -> Function:
     return call_table
 
 
-# -------------------------------------------------------------------------- many values
+# ---------------------------------------------------------------------- multiple values
 
 
 def adjust(size: int, *values: Value) -> tuple[Value, ...]:
-    """Return exactly `size` values."""
+    """Truncate the values, or pad them with nil, to exactly `size`."""
     return (values + (None,) * (size - len(values)))[:size]
 
 
 def spread(result: Value) -> tuple[Value, ...]:
-    """Return what a function has returned as a tuple."""
+    """Return a function's results as a tuple."""
     return result if type(result) is tuple else (result,)
 
 
 def extend(run: Run, table: Table, number: int, values: tuple[Value, ...]) -> None:
-    """Set the fields behind number `number`."""
+    """Store `values` in a table at the indexes after `number`."""
     run.spend(4 * len(values))
     for place, value in enumerate(values, start=number + 1):
         table[float(place)] = value
 
 
 def numbered(run: Run, values: tuple[Value, ...]) -> Table:
-    """Return the table that was called `arg`."""
+    """Return the implicit `arg` table of a vararg function."""
     run.spend(4 * len(values))
     table = array(values)
     table[b"n"] = float(len(values))
@@ -119,24 +120,24 @@ def _ipairs(table: Table) -> Iterator[tuple[float, Value]]:
         yield number, value
 
 
-# -------------------------------------------------- scripts that treat functions as values
+# ----------------------------------------------------------- environments and coroutines
 
 
 def environment(run: Run, function: Any) -> Table:
-    """Return the global variables of a function."""
+    """Return a function's environment, the table of its global variables."""
     own: Table | None = getattr(function, "environment", None)
     return run.environment if own is None else own
 
 
 def inherit(run: Run, function: Any, maker: Any) -> None:
-    """Give a new function the global variables of the one that makes it."""
+    """Give a new closure the environment of the function that creates it."""
     found = getattr(maker, "environment", None)
     if found is not None:
         function.environment = found
 
 
 def invoke(run: Run, function: Value, *arguments: Value) -> Generator[Value, Value, Value]:
-    """Call a function from a coroutine, which it may suspend."""
+    """Call a function inside a coroutine, so that the callee can yield."""
     twin = getattr(function, "twin", None)
     if twin is not None:
         return (yield from twin(run, *arguments))
@@ -183,4 +184,4 @@ NAMESPACE: Final[dict[str, Any]] = {
     "type": type,
     "weigh": weigh,
 }
-"""Every name that generated code has but for its own."""
+"""All names that generated code can use, besides those that it defines itself."""

@@ -1,11 +1,11 @@
-"""Lua's values as Python's.
+"""Lua's values as Python objects.
 
     nil        None                      string     bytes
     boolean    TRUE, FALSE               table      Table
     number     float                     function   a Python function whose first argument is the run
 
-Python's own True would be equal to the number 1, as a key too. A Lua function returns its value, or a tuple
-when it returns none or several: no value of Lua is a tuple.
+Python's True can't serve as a boolean because it equals 1, also as a dict key. A Lua function returns its
+value, or a tuple when it returns none or several: no Lua value is a tuple.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from types import FunctionType, NoneType
 from typing import Any, Final, TypeAlias
 
 Value: TypeAlias = Any
-"""Any value of Lua."""
+"""Any Lua value."""
 Function: TypeAlias = Callable[..., Value]
 
 
 class Boolean:
-    """One of two."""
+    """A Lua boolean. TRUE and FALSE are the only instances."""
 
     __slots__ = ("text",)
 
@@ -33,7 +33,7 @@ FALSE: Final = Boolean(b"false")
 
 
 class Absent:
-    """An argument that was not given, where that is something else than nil."""
+    """The type of ABSENT, which marks an omitted argument where that differs from nil."""
 
     __slots__ = ()
 
@@ -42,19 +42,19 @@ ABSENT: Final = Absent()
 
 
 class Again(TypeError):
-    """A quick way that can't be gone: the operation must be done again with all its rules."""
+    """Raised by a fast path that does not apply, so that the operation is repeated on the slow path."""
 
 
 class Table(dict[Value, Value]):
     """A table without a metatable.
 
-    Reading and writing an element are Python's own operations. A value that was set to nil stays as None: so
-    a loop over the table may remove what it has seen, and what is skipped can be counted.
+    Reads and writes are plain dict operations. An element that is set to nil keeps its entry, with None as
+    the value. So a loop can clear elements while it iterates, and skipped entries can be charged for.
     """
 
     __slots__ = ("metatable",)
     metatable: Table
-    """Only a TableWithMetatable has it."""
+    """Used only while the table's class is TableWithMetatable."""
 
     __hash__ = object.__hash__  # type: ignore[assignment]
     __eq__ = object.__eq__
@@ -64,7 +64,7 @@ class Table(dict[Value, Value]):
     __gt__ = object.__gt__  # type: ignore[operator]
     __ge__ = object.__ge__  # type: ignore[operator]
     __missing__ = {}.get  # type: ignore[var-annotated]
-    """Called with the key alone, and finds nothing: the quickest function that returns None."""
+    """A missing key reads as nil. The `get` of an empty dict is the fastest callable that returns None."""
 
 
 get: Final = dict.get
@@ -72,7 +72,7 @@ get: Final = dict.get
 
 
 class TableWithMetatable(Table):
-    """What a table becomes when it gets a metatable."""
+    """A table with a metatable. `setmetatable` switches a table's class to this one."""
 
     __slots__ = ()
 
@@ -104,7 +104,7 @@ class TableWithMetatable(Table):
 
 
 class FrozenTable(Table):
-    """A table of a library, which no script can change, so that all runs can share it."""
+    """A read-only library table, which all runs can therefore share."""
 
     __slots__ = ()
 
@@ -113,7 +113,7 @@ class FrozenTable(Table):
 
 
 class GlobalTable(FrozenTable):
-    """The global variables, as a table. Asking for one that there is not is an error."""
+    """The table of global variables. Reading an undefined one is an error."""
 
     __slots__ = ()
 
@@ -122,7 +122,7 @@ class GlobalTable(FrozenTable):
 
 
 class Userdata:
-    """What `newproxy` makes, and `cjson.null`."""
+    """A userdata value: the result of `newproxy`, or `cjson.null`."""
 
     __slots__ = ("metatable",)
 
@@ -131,7 +131,7 @@ class Userdata:
 
 
 NULL: Final = Userdata()
-"""`cjson.null`, and what a JSON null becomes."""
+"""`cjson.null`, which represents JSON's null."""
 
 TYPE_NAMES: Final[dict[type, bytes]] = {
     NoneType: b"nil",

@@ -1,1 +1,1 @@
-"""The functions that a script finds. Each takes the run first, and then what the script gives it."""
+"""The standard library of scripts. Each function takes the `Run` first, and then its Lua arguments."""

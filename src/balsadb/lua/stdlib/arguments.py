@@ -1,4 +1,4 @@
-"""Checks of what a library function was given, with Lua's conversions and errors."""
+"""Argument checks for library functions, with Lua's coercions and error messages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _INT: Final = 2.0**31
 
 
 def number(position: int, value: Value) -> float:
-    """Return a number, or what a text stands for."""
+    """Check that an argument is a number or a numeric string, and return the number."""
     if type(value) is float:
         return value
     found = parse_number(value) if type(value) is bytes else None
@@ -23,7 +23,7 @@ def number(position: int, value: Value) -> float:
 
 
 def long(position: int, value: Value, default: int | None = None) -> int:
-    """Return a whole number of 64 bits."""
+    """Return a numeric argument as a 64-bit integer."""
     if type(value) is float:
         return to_long(value)
     if default is not None and (value is None or value is ABSENT):
@@ -32,7 +32,7 @@ def long(position: int, value: Value, default: int | None = None) -> int:
 
 
 def integer(position: int, value: Value, default: int | None = None) -> int:
-    """Return a whole number of 32 bits."""
+    """Return a numeric argument as a 32-bit integer."""
     if type(value) is float and -_INT <= value < _INT:
         return int(value)
     if default is not None and (value is None or value is ABSENT):
@@ -41,7 +41,7 @@ def integer(position: int, value: Value, default: int | None = None) -> int:
 
 
 def string(position: int, value: Value, default: bytes | None = None) -> bytes:
-    """Return a string, or the text of a number."""
+    """Check that an argument is a string or a number, and return it as a string."""
     if type(value) is bytes:
         return value
     if type(value) is float:
@@ -52,7 +52,7 @@ def string(position: int, value: Value, default: bytes | None = None) -> bytes:
 
 
 def table(position: int, value: Value) -> Table:
-    """Return a table."""
+    """Check that an argument is a table, and return it."""
     if type(value) not in TABLES:
         raise wrong_type(position, b"table", value)
     found: Table = value
@@ -60,14 +60,14 @@ def table(position: int, value: Value) -> Table:
 
 
 def given(position: int, value: Value) -> Value:
-    """Return an argument that may be anything but absent."""
+    """Check that an argument was passed, even if it is nil, and return it."""
     if value is ABSENT:
         raise bad_argument(position, b"value expected")
     return value
 
 
 def function(position: int, value: Value) -> Function:
-    """Return a function."""
+    """Check that an argument is a function, and return it."""
     if type(value) is not FunctionType:
         raise wrong_type(position, b"function", value)
     found: Function = value

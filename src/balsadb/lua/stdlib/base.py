@@ -1,4 +1,4 @@
-"""Functions that have no table of their own: `pairs`, `pcall`, `tonumber` and so on."""
+"""Lua's basic functions: `pairs`, `pcall`, `tonumber` and so on."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from balsadb.lua.runtime.values import (
 from balsadb.lua.stdlib import arguments
 
 RESULTS_MAX: Final = 8_000
-"""Values that a library function can return, as in Lua."""
+"""Maximum number of results of a library function, as in Lua."""
 
 
 def assert_(run: Run, condition: Value = ABSENT, message: Value = ABSENT, *more: Value) -> Value:
@@ -47,7 +47,7 @@ def assert_(run: Run, condition: Value = ABSENT, message: Value = ABSENT, *more:
 
 
 def missing_global(run: Run, table: Value = ABSENT, name: Value = ABSENT, *_: Value) -> Value:
-    """Refuse a global variable that there is not."""
+    """Raise the error for an undefined global variable. This is the `__index` of the globals table."""
     text = to_string(name)
     if text is None:
         raise error(b"Second argument to luaProtectedTableError must be a string or number")
@@ -172,7 +172,7 @@ def _first_pair(run: Run, table: Table) -> Value:
 
 
 class Walk:
-    """A table that is gone through by `next`."""
+    """The state of a traversal with `next`: the table's keys in order, and the current position."""
 
     def __init__(self, keys: list[Value], key: Value) -> None:
         self.keys = keys
@@ -209,7 +209,7 @@ def select(run: Run, place: Value = ABSENT, *values: Value) -> Value:
 
 
 UNPACK_STEPS: Final = 3
-"""What each value of `unpack` costs."""
+"""Steps charged for each value that `unpack` returns."""
 
 
 def unpack(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = ABSENT, *_: Value) -> Value:
@@ -254,7 +254,7 @@ def tonumber(run: Run, value: Value = ABSENT, base: Value = ABSENT, *_: Value) -
     if digits.lower().strip(_DIGITS[:size]):
         return None
     run.spend_bytes(16 * len(digits))
-    significant = digits.lstrip(b"0") or b"0"  # how many digits `int` takes is a setting of Python
+    significant = digits.lstrip(b"0") or b"0"  # the digit limit of `int` is a Python setting
     fits = len(digits) < 4000 and len(significant) <= 64
     number = min(int(significant, size) if fits else 1 << 64, (1 << 64) - 1)
     return float(-number % (1 << 64) if sign == b"-" and number < (1 << 64) - 1 else number)
@@ -270,7 +270,7 @@ def tostring(run: Run, value: Value = ABSENT, *_: Value) -> Value:
 
 
 def plain_text(run: Run, value: Value) -> bytes:
-    """Return what stands for a value that does not say it itself."""
+    """Convert a value other than a string to a string, ignoring `__tostring`."""
     if type(value) is float:
         run.steps -= 20
         return number_text(value)
@@ -278,7 +278,7 @@ def plain_text(run: Run, value: Value) -> bytes:
         return value.text
     if value is None:
         return b"nil"
-    # Addresses would differ from node to node, so what is written is numbered.
+    # Addresses would differ between nodes, so objects are numbered in the order of their first conversion.
     names = run.notes.names
     return b"%b: 0x%012x" % (TYPE_NAMES[type(value)], names.setdefault(value, len(names) + 1))
 
@@ -287,11 +287,11 @@ def plain_text(run: Run, value: Value) -> bytes:
 
 
 _ERROR_STEPS: Final = 150
-"""What an error costs that is caught: it looks for its place."""
+"""Steps charged for a caught error, because finding its position walks the stack."""
 
 
 def caught(run: Run, found: LuaError | TypeError) -> Value:
-    """Return what an error is to the script that catches it. Other errors of Python go on."""
+    """Return the Lua value of a caught error. A TypeError that is not a failed Lua call is raised again."""
     run.steps -= _ERROR_STEPS
     if isinstance(found, TypeError):
         uncalled = not_callable(found, run.is_legacy)
@@ -309,13 +309,13 @@ def pcall(run: Run, function: Value = ABSENT, *given: Value) -> Value:
         value = caught(run, found)
         run.depth = depth
         if type(value) in TABLES and type(get(value, b"err")) in (bytes, float):
-            value = get(value, b"err")  # Redis does so because errors were strings once
+            value = get(value, b"err")  # as in Redis, where errors used to be strings
         return FALSE, value
     return (TRUE, *spread(result))
 
 
 _HANDLED_MAX: Final = 221
-"""How often a handler of errors is called for errors of its own, as in Lua."""
+"""Maximum number of calls to an `xpcall` handler that keeps raising errors itself, as in Lua."""
 
 
 def xpcall(run: Run, function: Value = ABSENT, handler: Value = ABSENT, *_: Value) -> Value:
@@ -329,7 +329,7 @@ def xpcall(run: Run, function: Value = ABSENT, handler: Value = ABSENT, *_: Valu
 
 
 def _handled(run: Run, value: Value, handler: Value, depth: int) -> Value:
-    """Return what a handler makes of an error. What it raises itself goes to it, too."""
+    """Call an `xpcall` handler and return its result. Errors in the handler are passed to it again."""
     for _ in range(_HANDLED_MAX if type(handler) is FunctionType else 0):
         run.depth = depth
         try:
@@ -347,7 +347,7 @@ _LEVEL_STEPS: Final = 10
 
 
 def _function_at(run: Run, value: Value, default: int | None) -> Value:
-    """Return the function that is meant: itself, or its level in what is being called."""
+    """Resolve the first argument of `getfenv` or `setfenv`: a function or a stack level. None for level 0."""
     if type(value) is FunctionType:
         return value
     level = arguments.integer(1, value, default)
@@ -419,4 +419,4 @@ SINGLE: Final = (
     tostring,
     type_,
 )
-"""Those that always return one value."""
+"""The basic functions that always return exactly one value."""

@@ -1,4 +1,4 @@
-"""`bit`: whole numbers of 32 bits."""
+"""The `bit` library: bitwise operations on 32-bit integers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from balsadb.lua.runtime.values import ABSENT, Function, Value
 _ALL: Final = 0xFFFF_FFFF
 _SMALL: Final = 2.0**31
 _SHIFT: Final = 6755399441055744.0
-"""Added to a number, it rounds it and leaves its lower bits at the end of the double."""
+"""2**52 + 2**51. Adding it rounds a number to an integer, held in the low bits of the mantissa."""
 
 
 def _bits(position: int, value: Value) -> int:

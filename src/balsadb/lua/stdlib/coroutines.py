@@ -1,8 +1,8 @@
-"""`coroutine`.
+"""The `coroutine` library.
 
-A function has a second form, a generator, which runs in coroutines. It asks `invoke` for each call, so that a
-function deep inside can stop the whole coroutine. Through functions of the library and metamethods that is
-impossible, as in Lua.
+In a script that uses coroutines, every function has a twin: a generator version that runs inside them. A twin
+makes its calls through `invoke`, so a nested function can yield the whole coroutine. As in Lua 5.1, it cannot
+yield across a library function or a metamethod.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.lua.stdlib.base import caught
 
 
 class Coroutine:
-    """A function that can stop in the middle."""
+    """A Lua coroutine, backed by a Python generator."""
 
     __slots__ = ("depth", "function", "generator", "status")
 
@@ -28,7 +28,7 @@ class Coroutine:
         self.generator: Generator[tuple[Value, ...], tuple[Value, ...], Value] | None = None
         self.status = b"suspended"
         self.depth = 0
-        """Calls inside one another in which it was suspended. Python goes through all to resume it."""
+        """The call depth at which the coroutine yielded. Resuming it passes through that many generators."""
 
 
 TYPE_NAMES[Coroutine] = b"thread"
@@ -42,7 +42,7 @@ def _coroutine(value: Value) -> Coroutine:
 
 
 def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[bool, tuple[Value, ...]]:
-    """Let a coroutine go on. Returns whether that went well, and what it gives."""
+    """Resume a coroutine. Return whether it succeeded, and its yielded values, results or error."""
     if coroutine.status != b"suspended":
         return False, (b"cannot resume %b coroutine" % coroutine.status,)
     outer, depth = run.coroutine, run.depth
@@ -110,7 +110,7 @@ def running(run: Run, *_: Value) -> Value:
 
 
 def yield_(run: Run, *values: Value) -> Value:
-    """Refuse what `invoke` has not caught."""
+    """Raise the error for a yield where none is possible. `invoke` intercepts all valid ones."""
     raise LuaError(b"attempt to yield across metamethod/C-call boundary")
 
 

@@ -1,4 +1,4 @@
-"""All that a script finds: the library of Redis 7.4."""
+"""The global environment of scripts and functions, as in Redis 7.4."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _STEPS_A_SECOND: Final = 5_000_000
 
 
 def clock(run: Run, *_: Value) -> Value:
-    """Return seconds that pass with the run's steps: alike on every node, and a script that waits ends."""
+    """Implement `os.clock` from the steps used: the same on every node, and a busy-wait still ends."""
     return (run.steps_max - run.steps) / _STEPS_A_SECOND
 
 
@@ -69,9 +69,9 @@ LISTED: Final[dict[Function, tuple[Function, Function]]] = {
 SCRIPT: Final = Globals(
     CONSTANTS, {b"KEYS": "run.keys", b"ARGV": "run.arguments"}, STRINGS, SINGLE, ITERATORS, SHORTCUTS, LISTED
 )
-"""What a script has that EVAL runs."""
+"""The globals of an EVAL script."""
 FUNCTION: Final = SCRIPT._replace(words={})
-"""What the functions of a library have."""
+"""The globals of a library's functions."""
 LOADING: Final = FUNCTION._replace(
     constants={
         b"redis": GlobalTable(
@@ -79,7 +79,7 @@ LOADING: Final = FUNCTION._replace(
         )
     }
 )
-"""What a library has while it loads."""
+"""The globals of a library's top-level code, while it loads."""
 
 
 def _codes(values: Iterable[Value]) -> Iterable[CodeType]:

@@ -15,7 +15,7 @@ from balsadb.lua.stdlib import arguments
 _ITEM: Final = re.compile(rb"([-+ #0]*)([0-9]{0,2})(?:(\.)([0-9]{0,2}))?(.?)", re.DOTALL)
 _FLAGS_MAX: Final = 5
 _LONG_BYTES: Final = 100
-"""Strings from here on are put in as they are."""
+"""As in Lua, `%s` without a precision copies a string of this length or more unchanged."""
 _QUOTED: Final = {b'"': b'\\"', b"\\": b"\\\\", b"\n": b"\\\n", b"\r": b"\\r", b"\0": b"\\000"}
 _SPECIAL: Final = re.compile(rb'["\\\n\r\0]')
 
@@ -91,7 +91,7 @@ def _sign(is_negative: bool, flags: bytes) -> bytes:
 
 
 def _digits(text: bytes, head: bytes, flags: bytes, precision: int | None, size: int) -> bytes:
-    """Return a whole number behind its sign, with the zeros that are wanted."""
+    """Return an integer's digits after its sign or prefix, zero-padded as the format requires."""
     if precision is not None:
         text = b"" if precision == 0 and text == b"0" else text.rjust(precision, b"0")
     elif b"0" in flags and b"-" not in flags:

@@ -1,4 +1,4 @@
-"""`cjson`."""
+"""The `cjson` library."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from balsadb.lua.stdlib import arguments
 
 _INT_MAX: Final = 2**31 - 1
 _VALUE_STEPS: Final = 40
-"""What a value costs that is written."""
+"""Steps charged for each encoded value."""
 _WORD_STEPS: Final = 40
-"""What a word costs that is read."""
+"""Steps charged for each decoded token or escape sequence."""
 _ESCAPE_STEPS: Final = 10
 
 
 class Settings:
-    """What a script can change for itself."""
+    """The `cjson` options that a script can change, for its own run only."""
 
     def __init__(self) -> None:
         self.converts_sparse: Value = FALSE
@@ -49,7 +49,7 @@ class Settings:
         self.decodes_invalid: Value = TRUE
 
 
-# -------------------------------------------------------------------------------- writing
+# ------------------------------------------------------------------------------- encoding
 
 _ESCAPED: Final = re.compile(rb'["\\/\x00-\x1f\x7f]')
 _ESCAPES: Final = {
@@ -63,7 +63,7 @@ _ESCAPED_SIGNS: Final = b"".join(_ESCAPES)
 
 
 class _Encoder:
-    """Writes one value."""
+    """Encodes one Lua value as JSON."""
 
     def __init__(self, run: Run, settings: Settings) -> None:
         self.run = run
@@ -140,7 +140,7 @@ class _Encoder:
             self.value(get(table, key))
 
     def length(self, table: Table, keys: list[Value]) -> int:
-        """Return the length of an array, or 0 for what becomes an object."""
+        """Return the length of a table that is encoded as an array, or 0 if it is encoded as an object."""
         if not all(type(key) is float and key >= 1 and key.is_integer() for key in keys):
             return 0
         longest = int(max(keys, default=0))
@@ -153,14 +153,14 @@ class _Encoder:
         return longest
 
 
-# -------------------------------------------------------------------------------- reading
+# ------------------------------------------------------------------------------- decoding
 
 
 class _Token(NamedTuple):
-    """A word of JSON."""
+    """A JSON token."""
 
     kind: str
-    """As errors name it. For something that is none, what is wrong with it."""
+    """The token type as error messages name it or, for an invalid token, what is wrong with it."""
     place: int
     value: Value = None
 
@@ -190,7 +190,7 @@ _UNICODE: Final = re.compile(rb"\\u([0-9a-fA-F]{4})")
 
 
 class _Decoder:
-    """Reads one text."""
+    """Decodes one JSON document."""
 
     def __init__(self, run: Run, settings: Settings, text: bytes) -> None:
         self.run = run
@@ -200,7 +200,7 @@ class _Decoder:
         self.level = 0
 
     def next(self) -> _Token:
-        """Return the next word."""
+        """Return the next token."""
         self.run.spend(_WORD_STEPS)
         text = self.text
         space = _SPACE.match(text, self.place)
@@ -262,7 +262,7 @@ class _Decoder:
             self.run.spend(_WORD_STEPS)
 
     def character(self) -> bytes | None:
-        """Return what `\\u....` stands for; two of them may be one character."""
+        """Decode a `\\uXXXX` escape or a surrogate pair to UTF-8. Return None if it is invalid."""
         found = _UNICODE.match(self.text, self.place)
         if found is None:
             return None
@@ -281,7 +281,7 @@ class _Decoder:
         return error(message.encode())
 
     def value(self, token: _Token) -> Value:
-        """Return the value that begins with a word."""
+        """Parse the value that starts with `token`."""
         match token.kind:
             case "T_STRING" | "T_NUMBER" | "T_BOOLEAN" | "T_NULL":
                 return token.value
@@ -344,7 +344,7 @@ class _Decoder:
 
 
 def _functions(settings_of: Callable[[Run], Settings]) -> dict[bytes, Function]:
-    """Return the functions that go by the same settings."""
+    """Return a set of `cjson` functions that share one Settings object."""
 
     def encode(run: Run, *values: Value) -> Value:
         if len(values) != 1:
@@ -426,7 +426,7 @@ def _limited(position: int, value: Value, default: int, least: int, most: int = 
 
 
 def _chosen(value: Value, default: Value, *others: bytes) -> Value:
-    """Return a choice: true and false can be said as `on` and `off`."""
+    """Parse the value of an option: a boolean, `on`, `off`, or one of `others`."""
     if value is None or type(value) is Boolean:
         return default if value is None else value
     if type(value) not in (bytes, float):

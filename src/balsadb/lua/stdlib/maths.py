@@ -1,4 +1,4 @@
-"""`math`."""
+"""The `math` library."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _hard(calculate: Callable[[float], float]) -> Function:
 def _hard_pair(calculate: Callable[[float, float], float]) -> Function:
     def function(run: Run, left: Value = ABSENT, right: Value = ABSENT, *_: Value) -> Value:
         run.spend(HARD_STEPS)
-        second = number(2, right)  # C looks at the last one first
+        second = number(2, right)  # Redis' C code checks the second argument first
         return calculate(number(1, left), second)
 
     return function
@@ -114,7 +114,7 @@ def randomseed(run: Run, seed: Value = ABSENT, *_: Value) -> Value:
 
 
 def seeded(seed: int) -> int:
-    """Return the state of the generator for a seed."""
+    """Return the generator's initial state for a seed, as `srand48` sets it."""
     return (seed & 0xFFFF_FFFF) << 16 | 0x330E
 
 

@@ -13,12 +13,12 @@ from balsadb.lua.runtime.values import ABSENT, FALSE, TABLES, TRUE, Table, Value
 from balsadb.lua.stdlib import arguments
 
 _NESTING_MAX: Final = 16
-"""Tables inside one another that are packed; a deeper one becomes nil."""
+"""Maximum nesting depth of packed tables. Deeper ones are packed as nil."""
 _LONG: Final = 2.0**63
 
 
 def _head(size: int, short: int, short_max: int, codes: tuple[int, ...]) -> bytes:
-    """Return the beginning of something that has a size."""
+    """Return the MessagePack header of a string, array or map of this size."""
     if size <= short_max:
         return bytes([short | size])
     *_, two, four = codes
@@ -92,7 +92,7 @@ def pack(run: Run, *values: Value) -> Value:
 
 
 class _Unpacker:
-    """Reads values one after the other."""
+    """Decodes consecutive MessagePack values."""
 
     def __init__(self, run: Run, data: bytes, place: int) -> None:
         self.run = run
@@ -123,7 +123,7 @@ class _Unpacker:
         return self.longer(code)
 
     def longer(self, code: int) -> Value:
-        """Return a value whose first byte only says what it is."""
+        """Decode a value whose first byte is only a type code, with no value or size packed into it."""
         match code:
             case 0xC0:
                 return None
@@ -147,7 +147,7 @@ class _Unpacker:
         raise error(b"Bad data format in input.")
 
     def table(self, size: int, is_map: bool) -> Table:
-        """Return a table of `size` values, of which a map has two for each element."""
+        """Decode `size` values into a table. A map has two values per entry."""
         self.run.enter()
         table = Table()
         for number in range(1, size // 2 + 1 if is_map else size + 1):

@@ -1,4 +1,4 @@
-"""`redis`: what a script does with the database."""
+"""The `redis` library, through which a script accesses the database."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TRUE, Table, Value
 
 VERSION: Final = 7, 4, 1
-"""As HELLO and INFO say."""
+"""The Redis version, as HELLO and INFO report it."""
 
 
 def call(run: Run, *values: Value) -> Value:
@@ -75,7 +75,7 @@ def setresp(run: Run, *values: Value) -> Value:
 
 
 def set_repl(run: Run, *values: Value) -> Value:
-    """Check what says where a script's commands go: here, always to all nodes."""
+    """Validate the replication flags, and ignore them: a script's writes always reach all nodes."""
     if len(values) != 1:
         raise LuaError(error_table(b"ERR redis.set_repl() requires one argument."))
     if to_long(to_number(values[0]) or 0.0) & ~3:

@@ -1,4 +1,4 @@
-"""`redis.register_function`, for libraries that load."""
+"""`redis.register_function`, which a library calls while it loads."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import TABLES, Function, Table, Value, get
 
 FLAGS: Final = b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"
-"""What a script or a function may say about itself, in the order in which it is shown."""
+"""The flags that a script or function can declare, in the order in which they are listed."""
 NAME: Final = re.compile(rb"[A-Za-z0-9_]+")
-"""What a library or a function can be called."""
+"""Valid names of libraries and functions."""
 NAME_ERROR: Final = (
     b"ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one"
     b" character long"
@@ -24,7 +24,7 @@ NAME_ERROR: Final = (
 
 
 class Registered(NamedTuple):
-    """A function that a library offers."""
+    """A function that a library has registered."""
 
     function: Function
     description: bytes | None = None
@@ -32,7 +32,7 @@ class Registered(NamedTuple):
 
 
 def register_function(run: Run, *values: Value) -> Value:
-    """Take a function and its name, or a table with these fields and others."""
+    """Register a function, given as a name and a callback or as a table of named arguments."""
     if run.registered is None:
         raise _refused(b"redis.register_function can only be called on FUNCTION LOAD command")
     if not 1 <= len(values) <= 2:

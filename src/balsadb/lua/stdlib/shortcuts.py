@@ -1,7 +1,8 @@
-"""The usual calls of the library functions that scripts use most, in a form that is compiled.
+"""Fast paths, compiled by mypyc, for common calls of the most used library functions.
 
-The library itself is not, because its errors find their place by its frames. So each function here has the
-same result, at the same price, as the one that it stands for, and calls that one for all that may fail.
+The library itself is not compiled, because errors find their position through its Python frames. Each
+function here has the same result and step cost as the one it replaces, and delegates to it in every case that
+can fail.
 """
 
 from __future__ import annotations
@@ -61,4 +62,4 @@ SHORTCUTS: Final[dict[tuple[Function, int], Function]] = {
     (maths.max_, 2): _max,
     (maths.min_, 2): _min,
 }
-"""By the function and the number of its arguments."""
+"""The fast paths, keyed by library function and argument count."""

@@ -1,4 +1,4 @@
-"""`string`, without `format`."""
+"""The `string` library, except for `string.format`."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from balsadb.lua.stdlib import arguments
 from balsadb.lua.stdlib.formats import format_
 
 _SPECIAL: Final = b"^$*+?.([%-"
-"""Without one of these a pattern is a plain text."""
+"""A pattern without any of these characters is a literal string."""
 _ATTEMPT_STEPS: Final = 12
 
 
 def _place(position: int, length: int) -> int:
-    """Return a place that may be counted from the end."""
+    """Convert a string position, which counts from the end if it is negative, to one from the start."""
     return max(position + length + 1 if position < 0 else position, 0)
 
 
@@ -95,7 +95,9 @@ def sub(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = AB
 def _matches(
     run: Run, text: bytes, pattern: Pattern, start: int, bound: bool
 ) -> tuple[int, int, Match] | None:
-    """Return the first match from a place on: where it begins and ends."""
+    """Return the start, end and captures of the first match at or after `start`. `bound` anchors
+    the pattern.
+    """
     for place in range(start, start + 1 if bound else len(text) + 1):
         run.spend(_ATTEMPT_STEPS)
         found = pattern.match(run, text, place)
@@ -206,7 +208,7 @@ def gsub(
 
 
 def _replacer(run: Run, replacement: Value) -> Callable[[Match, int, int], bytes]:
-    """Return what makes the text that a match is replaced by."""
+    """Return a function that computes the replacement string for a `gsub` match."""
     plain = to_string(replacement)
     if plain is not None and b"%" not in plain:
         return lambda match, start, end: plain
@@ -233,16 +235,16 @@ _REFERENCE: Final = re.compile(rb"%(.?)", re.DOTALL)
 
 
 def _filled(template: bytes, match: Match, start: int, end: int) -> bytes:
-    """Put captures where `%1` and so on are."""
+    """Substitute captures for `%0` to `%9` in a replacement string."""
 
     def fill(reference: re.Match[bytes]) -> bytes:
         sign = reference[1]
         if not sign.isdigit():
             match.run.spend(_REFERENCE_STEPS)
-            return sign or b"\0"  # Lua reads on behind the end
+            return sign or b"\0"  # after a trailing `%`, Lua reads the terminating NUL
         found = match.text[start:end] if sign == b"0" else match.capture(int(sign) - 1, start, end)
         text = to_string(found) or b""
-        match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)  # before all of them are together
+        match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)  # before the result is allocated
         return text
 
     return _REFERENCE.sub(fill, template)

@@ -1,4 +1,4 @@
-"""`struct`: numbers and strings as C keeps them in memory."""
+"""The `struct` library: packs and unpacks numbers and strings in C's binary layouts."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ _ITEM_STEPS: Final = 30
 
 
 class _Item(NamedTuple):
-    """One letter of a format."""
+    """One item of a format string."""
 
     kind: bytes
     size: int
     padding: int
-    """Bytes before it, so that it begins at a round place."""
+    """Alignment bytes before the item."""
     order: str
 
 
 class _Format:
-    """Reads a format, while `position` says how many bytes there are before the next item."""
+    """Parses a format string. The caller advances `position`, the byte offset of the next item."""
 
     def __init__(self, text: bytes) -> None:
         self._text = text.partition(b"\0")[0]
@@ -81,7 +81,7 @@ class _Format:
 
 
 def _integer(number: float, size: int, order: str) -> bytes:
-    """Return the lower bytes of a number of 64 bits."""
+    """Encode a number as an integer of `size` bytes, truncated or zero-extended from 64 bits."""
     data = to_natural(number).to_bytes(8, "little")[:size].ljust(size, b"\0")
     return data if order == "<" else data[::-1]
 
@@ -112,7 +112,7 @@ def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
             elif kind in b"fd":
                 number = arguments.number(position, value)
                 if number != number:
-                    number = -math.nan  # its sign differs between processors (rule S4)
+                    number = -math.nan  # the sign of a NaN differs between CPUs (rule S4)
                 parts.append(_single(number, order) if kind == b"f" else struct.pack(f"{order}d", number))
             else:
                 parts.append(_integer(arguments.number(position, value), size, order))

@@ -1,4 +1,4 @@
-"""`table`."""
+"""The `table` library."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from balsadb.lua.runtime.values import ABSENT, TYPE_NAMES, FrozenTable, Function
 from balsadb.lua.stdlib import arguments
 
 _NUMBER_STEPS: Final = 8
-"""What it costs to write a number."""
+"""Steps charged for converting a number to a string in `table.concat`."""
 
 
 def _set(run: Run, table: Table, place: int, value: Value) -> None:
@@ -105,7 +105,7 @@ def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
     if len(given) != 2:
         raise error(b"wrong number of arguments to 'insert'")
     place = arguments.integer(2, given[0])
-    run.spend(max(0, 1 - place))  # nothing is there, which costs nothing to move but time
+    run.spend(max(0, 1 - place))  # shifting nils below index 1 takes time, and `put` charges nothing for it
     for upper in range(max(end, place), place, -1):
         _set(run, table, upper, get(table, float(upper - 1)))
     _set(run, table, place, given[1])
@@ -129,7 +129,9 @@ def remove(run: Run, value: Value = ABSENT, position: Value = ABSENT, *_: Value)
 
 
 def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> Value:
-    """Sort as Lua does, comparison by comparison: what an order that is none gives depends on that."""
+    """Sort with exactly Lua's sequence of comparisons, on which the result of an inconsistent order
+    depends.
+    """
     table = arguments.table(1, value)
     size = border(table)
     if order is not ABSENT and order is not None:
@@ -163,14 +165,14 @@ class _Sorter:
         self.order = order
 
     def before(self, left: Value, right: Value) -> bool:
-        """Tell whether one value comes before another one."""
+        """Return whether `left` sorts before `right`."""
         self.run.spend(4)
         if self.order is None:
             return less(self.run, left, right)
         return is_true(first(call(self.run, self.order, left, right)))
 
     def sort(self, low: int, high: int) -> None:
-        """Sort a part, of which the larger half is done by the loop."""
+        """Sort `items[low..high]`, recursing into the smaller partition and looping over the larger one."""
         items = self.items
         while low < high:
             if self.before(items[high], items[low]):
@@ -193,7 +195,7 @@ class _Sorter:
                 high = place - 1
 
     def split(self, low: int, high: int, middle: int) -> int:
-        """Bring smaller values before larger ones; return where the one between them is."""
+        """Partition `items[low..high]` around the item at `middle`, and return the pivot's final index."""
         items = self.items
         pivot = items[middle]
         items[middle], items[high - 1] = items[high - 1], pivot
@@ -214,11 +216,13 @@ class _Sorter:
         return left
 
     def item(self, place: int) -> Value:
-        """Return a value, or nil outside of the table."""
+        """Return an item, or nil if the index is out of range."""
         return self.items[place] if 0 <= place < len(self.items) else None
 
     def check(self, is_inside: bool) -> None:
-        """Refuse an order that contradicts itself: only that leads out of the part."""
+        """Raise an error if a scan has left the partition, which only an inconsistent order
+        function causes.
+        """
         if not is_inside:
             raise error(b"invalid order function for sorting")
 
