@@ -1,9 +1,13 @@
-"""Finding our own bugs before users do: histories, checkers and fault models.
+"""Deterministic simulation testing: a cluster of production replicas under fault injection, driven by a seed.
 
-A `world` is a cluster of production replicas in simulated time: `scheduler`, `network`, `disk` and `state`
-take the place of what a machine gives, `server` that of the drive loop. `faults` draws from the seed what
-goes wrong, `nemesis` does it, and `clients` call meanwhile. `history` records what they did and saw.
-`checkers` judge a history or a cluster, each checker in its own module; `trace` picks the events that explain
-a failure; `runs` runs seeds. Everything here ships with the package, so that a failing run can be replayed
-wherever it is installed.
+* `world` is one run: the servers, the clients, the faults and the checkers. `runs` runs many seeds.
+* `server` is one simulated machine, and `watched` has the instrumented state machines.
+* env/ simulates what a machine provides: time, event loop, network, disk and state store.
+* `faults` derives a fault plan from the seed, and `nemesis` injects the faults. `bugs` injects bugs into
+  commands, and `repairs` checks how the servers handle them.
+* workloads/ has the simulated clients, and commands/ generates random commands for them.
+* checkers/ checks invariants of the cluster and of the `history` of client operations.
+* `trace` selects the events that explain a failure.
+
+The simulator ships with the package, so a failing seed can be replayed wherever that is installed.
 """

@@ -1,7 +1,7 @@
-"""Bugs that the simulator plants in commands: some raise, and some give another result (rules S9, S10).
+"""Bugs injected into commands: some raise an exception, others make a server's state diverge (rules S9, S10).
 
-They strike only the commands of `Prober`, which say themselves what goes wrong with them. So all other
-clients, with which these share their entries, must notice nothing but pauses.
+They affect only the commands of `Prober`, whose arguments say which bug to trigger. Other clients, whose
+commands share log entries with those, must notice nothing but pauses.
 """
 
 from __future__ import annotations
@@ -13,35 +13,36 @@ from balsadb.kv.protocol.batch_types import Batch
 from balsadb.raft.types import NodeId
 
 RAISES: Final = b"raises"
-"""Key of APPENDs that raise on the servers that their value names: `<number>:<id>.<id>,`. Without an id on
-all, and with `?` now and then on any."""
+"""An APPEND to this key raises on the servers listed in its value, `<number>:<id>.<id>,`. An empty list means
+all servers, and `?` means any server with the probability FLAKY.
+"""
 DRIFTS: Final = b"drifts"
-"""Key of APPENDs that append something else on the servers that their value names."""
+"""An APPEND to this key leaves a different value on the servers listed in its value."""
 FLAKY: Final = 0.4
 
 
 class PlantedError(Exception):
-    """What they raise."""
+    """The exception that an injected bug raises."""
 
 
 class Bugs:
-    """Those of one server."""
+    """The injected bugs of one server."""
 
     def __init__(self, node: NodeId, rng: random.Random) -> None:
         self._node = b"%d" % node
         self._rng = rng
         self.fixed = False
-        """True when the server runs a version without them."""
+        """True once the server has been "upgraded" to a version without the bugs."""
 
     def raising(self, batch: Batch, skips: tuple[int, ...]) -> int | None:
-        """Return the position of the first command of a batch that raises here, this time."""
+        """Return the position of the first command in a batch that raises on this attempt, or None."""
         for position, argv in enumerate(batch.commands):
             if position not in skips and self._strikes(argv, RAISES):
                 return position
         return None
 
     def drifts(self, batch: Batch) -> bool:
-        """Tell whether a command of a batch has another result here."""
+        """Return whether a command in the batch makes this server's state diverge."""
         return any(self._strikes(argv, DRIFTS) for argv in batch.commands)
 
     def _strikes(self, argv: list[bytes], key: bytes) -> bool:

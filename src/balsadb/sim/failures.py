@@ -1,4 +1,4 @@
-"""How a run fails."""
+"""The exceptions with which a run or a simulated process ends."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from balsadb.sim.history import Operation
 
 
 class SafetyViolation(BalsaError):
-    """A promise was broken. `checker` names the one that found it.
+    """An invariant was violated. `checker` names the checker that found it.
 
-    The rest says what it is about, so that a report can leave out everything else.
+    The other attributes say what was involved, so that a report can omit unrelated events.
     """
 
     def __init__(
@@ -24,17 +24,17 @@ class SafetyViolation(BalsaError):
     ) -> None:
         self.checker = checker
         self.servers = servers
-        """Empty: any server may have to do with it."""
+        """The servers involved; empty if it could be any."""
         self.index = index
-        """The log entry in question; 0: none in particular."""
+        """The log entry involved; 0 if there is none in particular."""
         self.history = history
-        """The operations on a key that no order explains, up to the first wrong answer."""
+        """The non-linearizable operations on a key, up to the first wrong reply."""
         super().__init__(f"{checker}: {what}")
 
 
 class ProcessEnd(SystemExit):
-    """A process stops itself; the cause says why."""
+    """A simulated process exits by itself. `__cause__` has the reason."""
 
 
 class LivenessViolation(BalsaError):
-    """A healed majority made no progress within its bound."""
+    """The cluster made no progress within the time limit after all faults had ended."""

@@ -1,8 +1,7 @@
-"""Which faults a run has, and how strong: drawn from the seed.
+"""The fault plan of a run: which faults occur and how often, derived from the seed.
 
-Swarm testing (Groce et al. 2012): every run switches a random half of all faults off. A bug that hides
-behind one kind of fault, because that fault stops the cluster before it shows, is so found by the runs
-without it.
+This is swarm testing (Groce et al. 2012): each run disables a random half of the fault types. If one type of
+fault masks a bug, by stopping the cluster before the bug shows, the runs without that fault find it.
 """
 
 from __future__ import annotations
@@ -23,25 +22,25 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     straggling: float = 0.0
     """Probability that a message is held back for up to a second, so that it arrives out of order."""
     partitions: float = 0.0
-    """Cuts of the network a minute: symmetric, one-way, rings and single links."""
+    """Network partitions per minute: symmetric, one-way, rings and single links."""
     coups: float = 0.0
-    """Leaders a minute that are cut off, or clogged, for about as long as an election takes."""
+    """Times per minute that the leader's links are cut or clogged for about the length of an election."""
     resets: float = 0.0
-    """Connections that break a minute, with `peer_lost` at both ends."""
+    """Connection resets per minute, with `peer_lost` at both ends."""
     clogs: float = 0.0
-    """Links a minute that hold everything back for a while and then let it through."""
+    """Times per minute that a link holds back all messages for a while and then delivers them."""
     crashes: float = 0.0
-    """Processes killed a minute. What was written without a sync survives, as the kernel keeps it."""
+    """Process kills per minute. Unsynced writes survive in the page cache."""
     crashes_in_writes: float = 0.0
-    """Probability that a process ends while it writes to the disk; a hundred times that for a vote."""
+    """Probability of a crash during a log write. It is a hundred times higher for a write of a new term."""
     relapses: float = 0.0
-    """Probability that a machine loses power right after a process has started on it again."""
+    """Probability that a machine loses power right after its process has restarted."""
     power_losses: float = 0.0
-    """Machines that lose power a minute: unsynced bytes are gone or torn."""
+    """Power losses of one machine per minute. Unsynced writes are lost or torn."""
     all_down: float = 0.0
-    """Power losses of the whole cluster a minute."""
+    """Power losses of the whole cluster per minute."""
     pauses: float = 0.0
-    """Processes stopped for a while a minute."""
+    """Process pauses per minute."""
     sync_us_min: int = 100
     sync_us_max: int = 500
     slow_sync: float = 0.0
@@ -49,57 +48,64 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     failing_disk: float = 0.0
     """Probability that a file operation fails; the process stops then (rule W4)."""
     interrupted_starts: float = 0.0
-    """Probability that a starting process ends while it reads and mends its files."""
+    """Probability that a process is killed during recovery."""
     full_disks: float = 0.0
-    """Disks a minute that are full for a while."""
+    """Times per minute that a disk is full for a while."""
     bit_flips: float = 0.0
-    """Bits a minute that flip on the disk of a stopped server. Only a minority has such disks."""
+    """Bit flips per minute on the disk of a stopped server. Only a minority of the servers is affected."""
     transfers: float = 0.0
-    """Leaders a minute that are asked to hand over."""
+    """Leadership transfers requested per minute."""
     changes: float = 0.0
-    """Wishes for other members, or another leader, a minute, made anywhere and often in vain."""
+    """Membership changes and leadership transfers requested per minute, at random servers. Many are
+    rejected.
+    """
     state_losses: float = 0.0
-    """States a minute that are gone from a stopped server, whose log is whole. Only of a minority."""
+    """Times per minute that a stopped server loses its state store but not its log. Only a minority is
+    affected.
+    """
     clock_jumps: float = 0.0
-    """Jumps of a node's wall clock a minute, up to an hour in either direction."""
+    """Wall clock jumps per minute, of up to an hour in either direction."""
     raises: float = 0.0
-    """Probability that a command of `prober.py` raises: on all servers, on some, or now and then."""
+    """Probability that a command of `workloads.prober` raises: on all servers, on some, or intermittently."""
     drifts: float = 0.0
-    """Probability that one has another result on one server."""
+    """Probability that a command of `workloads.prober` has a different result on one server."""
     election_ticks: int = 50
-    """Raft's election timeout; a short one makes elections in numbers."""
+    """Raft's election timeout in ticks. A short one causes many elections."""
     padding_bytes: int = 0
-    """Length of values that are written beside the clients' own, so that a write has many sectors."""
+    """Maximum size of filler values written alongside the workload, so that log writes span many sectors."""
     small_checkpoints: bool = False
-    """Checkpoints after a few keys, and a log that is let go after a few entries, so that followers which
-    were away need a snapshot."""
+    """Checkpoint after a few keys and compact the log after a few entries, so lagging followers need
+    snapshots.
+    """
     collecting: bool = True
-    """False: no command waits for others, so each that comes alone has an entry of its own."""
+    """False disables batching delays, so a command that arrives alone gets a log entry of its own."""
     log_bytes_max: int = 0
-    """The `snapshot-log-bytes` of all servers, divided up as a server does it; 0: the parts are drawn."""
+    """The `snapshot-log-bytes` of all servers, split up as in production. With 0, the parts are chosen at
+    random.
+    """
     users: bool = False
-    """Not a fault: a user comes and goes beside the other clients, see `users.py`."""
+    """Adds the workload that creates and deletes an ACL user, `workloads.users`."""
     types: bool = False
-    """Not a fault: a client uses all types beside the other clients, see `types.py`."""
+    """Adds the workload on all data types, `workloads.types`."""
     any_command: bool = False
-    """Not a fault: a client sends any command of the table beside the others, see `any_command.py`."""
+    """Adds the workload of random commands from the command table, `workloads.any_command`."""
     clerks: bool = False
-    """Not a fault: programs use a Clerk beside the other clients, see `clerks.py`."""
+    """Adds the workload of applications that use a Clerk, `workloads.clerks`."""
     feeds: bool = False
-    """Not a fault: clients wait, listen and follow keys beside the other clients, see `feeds/`."""
+    """Adds the workload of blocking commands, subscribers and change feeds, `workloads.feeds`."""
     bulk: bool = False
-    """Not a fault: the clients of `bulk.py` take the place of all others but those of `types.py`."""
+    """Runs `workloads.bulk` instead of the other workloads, except for `types` and `any_command`."""
     small_caches: bool = False
     """Tiny entry caches and batches, so that entries are read back from the log all the time (rule B2)."""
 
 
 def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
-    """Draw the faults of a run."""
+    """Return a random fault plan."""
 
     def some(strengths: tuple[float, ...]) -> float:
         return rng.choice(strengths) if rng.random() < 0.5 else 0.0
 
-    # Drawn aside: all else stays as it was in runs whose members do not change.
+    # A copy of the generator is used for these options, so that they don't change the rest of a seed's plan.
     aside = random.Random()
     aside.setstate(rng.getstate())
     changes = aside.choice((20.0, 60.0)) if aside.random() < 0.25 else 0.0

@@ -1,4 +1,4 @@
-"""What clients did and what they saw, as the checkers judge it."""
+"""The history of client operations and their results, which the checkers examine."""
 
 from __future__ import annotations
 
@@ -27,13 +27,15 @@ class Operation(msgspec.Struct, frozen=True):
     action: Action
     key: bytes
     argument: bytes = b""
-    """The value of a PUT, or what an APPEND adds; of a DELETE at most a name for it."""
+    """The value of a PUT or an APPEND. For a DELETE, at most a tag that identifies the operation."""
     result: bytes | int | bool | None = None
-    """What the client was answered; meaningless while `returned` is None."""
+    """The reply. It is meaningless while `returned` is None."""
     called: float = 0.0
-    """When the client sent it. Any unit, the same for all."""
+    """When the client sent the operation, in any unit that the whole history shares."""
     returned: float | None = None
-    """When the answer arrived; None: no answer, so it may have happened at any time after, or never."""
+    """When the reply arrived. None if there was none: the operation may take effect at any later time, or
+    never.
+    """
 
     def __str__(self) -> str:
         words = " ".join((self.action.value, *([repr(self.argument)] if self.argument else [])))
@@ -43,7 +45,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def step(value: bytes | None, operation: Operation) -> tuple[bool, bytes | None]:
-    """Let an operation happen on `value`. Returns whether its answer fits, and the new value."""
+    """Apply an operation to `value`. Return whether its recorded result matches, and the new value."""
     known = operation.returned is not None
     match operation.action:
         case Action.GET:

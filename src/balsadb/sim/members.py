@@ -1,9 +1,8 @@
-"""How many changes of the members, and of the leader, a run has seen.
+"""Counts the membership changes and leadership transfers of a run.
 
-A run that passes says little about members when hardly any changes happened in it. So they are counted where
-they show for certain: in the configurations that servers have applied, which are committed, and in the terms
-that began by order of a leader. A step that no server is seen at, because it applied the next one in the same
-turn, is not counted.
+A passing run says little about membership changes if hardly any happened in it. They are counted from
+reliable evidence: the configurations that servers have applied, and the terms started by a TimeoutNow. A
+configuration is missed if every server applies the next one in the same turn.
 """
 
 from __future__ import annotations
@@ -17,24 +16,26 @@ from balsadb.replica import Replica
 
 
 class MemberCounts(msgspec.Struct, frozen=True):
-    """Operations on the members of a cluster. One that several nodes enter or leave by counts once."""
+    """Counts of membership operations. One that adds or removes several nodes counts once."""
 
     asked: int = 0
-    """Wishes that were put to a server, in vain or not. Leaders that leave also hand over unasked."""
+    """Requests sent to a server, successful or not. A leader that is removed also transfers leadership
+    unasked.
+    """
     begun: int = 0
-    """Additions, removals and replacements of which a committed configuration shows the beginning."""
+    """Additions, removals and replacements whose first configuration was committed."""
     added: int = 0
-    """Additions that have ended: the newcomers are voters."""
+    """Completed additions: the new members are voters."""
     removed: int = 0
-    """Removals that have ended, of voters and of newcomers that were given up."""
+    """Completed removals, of voters or of learners whose addition was abandoned."""
     replaced: int = 0
-    """Replacements that have ended: some came and others left, in one step."""
+    """Completed replacements, which add and remove members in one step."""
     handed_over: int = 0
-    """Leaders that have taken over by order of the one before."""
+    """Completed leadership transfers."""
 
     @property
     def completed(self) -> int:
-        """All that have ended."""
+        """The total of all completed operations."""
         return self.added + self.removed + self.replaced + self.handed_over
 
     def __add__(self, other: MemberCounts) -> MemberCounts:
@@ -50,16 +51,18 @@ class MemberCounts(msgspec.Struct, frozen=True):
 
 
 class MemberWatch:
-    """Looks at all servers of a run, and counts."""
+    """Observes all servers of a run, and counts membership changes and leadership transfers."""
 
     def __init__(self, configuration: Configuration) -> None:
         self.asked = 0
         self._newest: dict[NodeId, Configuration] = {}
-        """What each server has applied, as last seen."""
+        """The latest configuration that each server was seen to have applied."""
         self._seen: set[Configuration] = {configuration}
-        """All committed configurations. None comes back, because removed ids stay in it."""
+        """All committed configurations. None can recur, because a configuration keeps the ids of removed
+        members.
+        """
         self._ordered: set[tuple[Term, NodeId]] = set()
-        """Terms that were to begin by order, and their intended leaders."""
+        """The term and the target of each leadership transfer that was initiated."""
         self._led: set[Term] = set()
         self._begun = self._added = self._removed = self._replaced = self._handed_over = 0
 
@@ -71,12 +74,12 @@ class MemberWatch:
         )
 
     def delivered(self, message: Message) -> None:
-        """Note an order to campaign."""
+        """Record a message if it is a TimeoutNow, which starts a leadership transfer."""
         if isinstance(message, TimeoutNow):
             self._ordered.add((message.term + 1, message.target))
 
     def look(self, replica: Replica) -> None:
-        """Look at a server after a turn; cheap when nothing has changed."""
+        """Observe a server after a turn. This is cheap if nothing has changed."""
         node, configuration = replica.node, replica.configuration
         if node.role is Role.LEADER and node.term not in self._led:
             self._led.add(node.term)
@@ -89,7 +92,9 @@ class MemberWatch:
                 self._count(before, configuration)
 
     def _count(self, before: Configuration | None, now: Configuration) -> None:
-        """Count what a new configuration shows. Its joint step names everything that comes and goes."""
+        """Count the change that a new configuration shows. The joint configuration lists who joins and
+        leaves.
+        """
         if before is None:
             return
         if now.changing and not before.changing:
@@ -100,4 +105,4 @@ class MemberWatch:
             self._added += bool(came and not left)
             self._removed += bool(left and not came)
         elif not now.changing and set(now.removed) > set(before.removed):
-            self._removed += 1  # a newcomer was given up
+            self._removed += 1  # a learner was removed before its promotion

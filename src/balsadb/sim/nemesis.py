@@ -1,4 +1,4 @@
-"""Makes the faults of a plan happen, at times drawn from the seed."""
+"""Injects the faults of a plan, at random times derived from the seed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from balsadb.sim.server import Cluster, Server
 
 MINUTE_US = 60_000_000
 DOWN_US_MAX = (5_000, 200_000, 2_000_000)
-"""How long a killed process stays down at most, with a supervisor and without."""
+"""Upper bounds, one picked at random, for the downtime of a killed process, with or without a supervisor."""
 RELAPSE_US_MAX = (30_000, 300_000)
 TICK_US = 10_000
 FULL_US_MAX = 2_000_000
@@ -21,11 +21,11 @@ CUT_US_MAX = 4_000_000
 CLOG_US_MAX = 1_500_000
 CLOCK_JUMP_MS_MAX = 3_600_000
 NEWCOMERS_MAX = 4
-"""Servers that join in one run."""
+"""Maximum number of servers that join during one run."""
 
 
 class Target(Cluster, Protocol):
-    """What else faults need of a `sim.world.World`."""
+    """What the nemesis needs from a `sim.world.World`, in addition to `Cluster`."""
 
     members: MemberWatch
 
@@ -40,7 +40,7 @@ class Target(Cluster, Protocol):
 
 
 class Nemesis:
-    """Draws when and where each kind of fault strikes."""
+    """Decides when and where each kind of fault is injected."""
 
     def __init__(self, world: Target, rng: random.Random) -> None:
         self._world = world
@@ -48,9 +48,9 @@ class Nemesis:
         self._stopped = False
         ids = sorted(world.servers)
         self._victims = rng.sample(ids, (len(ids) - 1) // 2)
-        """Servers whose disks may be damaged: those that remain are always a majority."""
+        """The servers whose disks may be corrupted. The others always form a majority."""
         self.count = 0
-        """Faults so far."""
+        """The number of faults injected so far."""
 
     def begin(self) -> None:
         """Start all faults that the plan has."""
@@ -121,7 +121,7 @@ class Nemesis:
                 return [(a, b) for a, b in pairs if a in part and b not in part]
             case "isolated":
                 return [(a, b) for a, b in pairs if shuffled[0] in (a, b)]
-            case "ring":  # each sees only its neighbours: majorities overlap and none is the same
+            case "ring":  # each node reaches only its neighbours, so all see different majorities
                 place = {node: i for i, node in enumerate(shuffled)}
                 return [(a, b) for a, b in pairs if (place[a] - place[b]) % len(ids) not in (1, len(ids) - 1)]
             case "leader":
@@ -146,7 +146,8 @@ class Nemesis:
                 network.clog(link)
                 self._later(longest, network.unclog, link)
         if self._rng.random() < 0.5:
-            # The others see their connections break and elect at once, while the leader still trusts its own.
+            # The followers see their connections break and start an election at once. The leader notices
+            # nothing.
             for other in self._servers():
                 if other.id != leader:
                     other.lost(leader)
@@ -186,7 +187,7 @@ class Nemesis:
             server.end(power_loss=power_loss)
 
     def ended(self, server: Server) -> None:
-        """Plan the restart of a server whose process has ended, for whatever reason."""
+        """Schedule the restart of a server whose process has ended, for whatever reason."""
         if self._stopped:
             self._restart(server)
         else:
@@ -199,7 +200,9 @@ class Nemesis:
                 self._later(self._rng.choice(RELAPSE_US_MAX), self._relapse, server, server.starts)
 
     def _relapse(self, server: Server, start: int) -> None:
-        """Lose what was not synced in the first moments of a process: it may rest on its predecessor's."""
+        """Cut the power just after a restart: the new process may rely on writes that the old one never
+        synced.
+        """
         if not self._stopped and server.replica is not None and server.starts == start:
             server.end(power_loss=True)
 
@@ -222,7 +225,9 @@ class Nemesis:
         self._world.note(f"a bit flips on server {server.id}: {where}", server.id)
 
     def _transfer(self) -> None:
-        """Ask a leader to hand over to a certain server, which may be dead, or to the best one."""
+        """Ask a leader to transfer leadership, to a given server (which may be down) or to the best
+        candidate.
+        """
         leaders = [server for server in self._servers() if server.id in self._world.leaders and server.up]
         if leaders:
             server = self._rng.choice(leaders)
@@ -236,7 +241,7 @@ class Nemesis:
     # ------------------------------------------------------------------- members
 
     def _change(self) -> None:
-        """Ask a server for other members, or for another leader."""
+        """Send a random server a request for a membership change or a leadership transfer."""
         rng, world = self._rng, self._world
         asked = [s for s in self._servers() if s.replica is not None and not s.replica.outside and s.up]
         if not asked:
@@ -251,7 +256,9 @@ class Nemesis:
             world.ask(server, words)
 
     def _may_leave(self, node: NodeId) -> bool:
-        """Tell whether a server may go: while disks break, those that never break stay a majority."""
+        """Return whether a server may be removed. With disk corruption, the immune servers must stay a
+        majority.
+        """
         plan = self._world.plan
         fragile = plan.bit_flips or plan.state_losses
         return not fragile or node in self._victims or node > plan.nodes
@@ -279,11 +286,11 @@ class Nemesis:
                 return None
 
     def _newcomer(self, known: Configuration, learners: list[NodeId]) -> list[bytes]:
-        """Return the words for a server that is to be added: one of the learners, or else a new one."""
+        """Return the RAFT ADD arguments for one of `learners` or, if there are none, for a new server."""
         node = self._rng.choice(learners) if learners else max(self._world.servers) + 1
         if node not in self._world.servers:
             server = self._world.build(node, known)
-            # It may be there before it is added, or long after.
+            # The server may start before it is added, or long after.
             self._later(self._rng.choice(DOWN_US_MAX), self._restart, server)
         return [b"%d" % node, b"peer:%d" % node, b"client:%d" % node]
 

@@ -1,4 +1,4 @@
-"""Watches how servers deal with the bugs of `bugs.py`, and plays the operator where one is needed."""
+"""Checks how servers handle the bugs injected by `bugs.py`, and acts as the operator when one is needed."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ LOOK_US = 500_000
 
 
 class Repairs:
-    """Those of one run."""
+    """The incident monitor and simulated operator of one run."""
 
     def __init__(self, world: Cluster) -> None:
         self._world = world
         self.counts: Counter[str] = Counter()
-        """Incidents by their kind, and under `operator` how often one was needed."""
+        """Incidents by type, and under the key `operator` the number of operator interventions."""
 
     def seen(self, server: Server, incidents: Sequence[Incident]) -> None:
-        """Look at what a server logs. Nothing may go wrong that was not planted."""
+        """Check the incidents that a server logs. Every one must stem from an injected bug."""
         world = self._world
         for incident in incidents:
             self.counts[type(incident).__name__] += 1
@@ -40,10 +40,11 @@ class Repairs:
             world.note(f"server {server.id}: {incident}", server.id)
 
     def operate(self) -> None:
-        """From now on, fix the bug and restart a server that waits at an entry which can't be skipped safely.
+        """Act as the operator from now on: fix the bug on, and restart, servers stuck at an unskippable
+        entry.
 
-        One that waits for another reason is left to fail the run. A dispute is settled in favour of a
-        server whose snapshot others wait for.
+        A server that is stuck for any other reason is left to fail the run. A checksum dispute is resolved in
+        favour of a server whose snapshot others are waiting for.
         """
         world = self._world
         for server in world.servers.values():
@@ -84,7 +85,9 @@ class Repairs:
         return any(one.node not in members or self._world.servers[one.node].broken for one in latest.admitted)
 
     def is_outvoted(self, configuration: Configuration) -> bool:
-        """Tell whether a member differs from a majority. All must have applied the same entries."""
+        """Return whether a member's checksum differs from a quorum's. All must have applied the
+        same entries.
+        """
         by_checksum: dict[int, list[NodeId]] = {}
         for node in configuration.everyone():
             if (replica := self._world.servers[node].replica) is not None:

@@ -1,4 +1,4 @@
-"""Running seeds: one, many, or for a while; and telling what came out."""
+"""Runs one seed or many, and reports the outcomes."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from balsadb.sim.world import World
 from balsadb.version import __version__
 
 GARBAGE_OBJECTS = 50_000
-"""Objects that collect before a worker process looks for garbage."""
+"""The garbage collector's generation 0 threshold in worker processes."""
 HANG_FRAMES = 12
-"""How much of the stack is shown when simulated time stands still."""
+"""Number of stack frames shown when a run hangs."""
 SEEDS_PER_JOB = 8
 """Seeds that a worker process runs before it reports."""
 
@@ -36,15 +36,15 @@ class Kind(Enum):
 
     PASSED = "passed"
     SAFETY = "safety"
-    """A promise was broken."""
+    """An invariant was violated."""
     LIVENESS = "liveness"
-    """A healed majority did not do what it was asked within its bound."""
+    """The cluster did not answer within the time limit after all faults had ended."""
     CRASH = "crash"
     """A node's code failed: a broken invariant, or an unexpected exception."""
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What one run gave."""
+    """The result of one run."""
 
     seed: int
     kind: Kind
@@ -52,20 +52,20 @@ class Outcome(msgspec.Struct, frozen=True):
     """Empty when the run passed."""
     plan: FaultPlan
     found_by: str
-    """The checker, or the name of the exception, that ended it; empty when the run passed."""
+    """The name of the checker or exception that ended the run; empty if it passed."""
     history: tuple[Operation, ...]
-    """What clients saw of a key and no order explains."""
+    """The non-linearizable operations on a key, if that was the failure."""
     events: tuple[str, ...]
     """The events that explain a failure; none when the run passed."""
     trace_hash: int
-    """Equal for two runs only if the same happened in both."""
+    """A hash of all events, for checking that two runs were identical."""
     simulated_us: int
     cpu_seconds: float
     operations: int
     """Operations that clients called."""
     faults: int
     members: MemberCounts
-    """Changes of the members and of the leader."""
+    """Counts of membership changes and leadership transfers."""
 
 
 def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
@@ -106,7 +106,8 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
 
 
 def _run_seeds(seeds: list[int]) -> list[Outcome]:
-    # Runs make much garbage, nearly all without cycles: looking for these so often took a tenth of the time.
+    # Runs create much garbage but few cycles. With the default threshold, the collector took a tenth of the
+    # time.
     gc.set_threshold(GARBAGE_OBJECTS)
     return [run_seed(seed)[0] for seed in seeds]
 
@@ -132,7 +133,7 @@ def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> 
 
 
 def describe(outcome: Outcome) -> str:
-    """Tell everything that is needed to understand and repeat a failure."""
+    """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
     again = f"balsadb sim --seed {outcome.seed}"
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"

@@ -1,8 +1,7 @@
-"""One simulated machine: a disk that survives, and now and then a process on it.
+"""One simulated machine: a persistent disk, and a server process that may be running on it.
 
-The process is the production code: `replica`, `raft`, `kv`, the WAL, the drive loop and the writer of
-checkpoints, on the event loop of `loop.py`. This module is the machine: it starts, kills and pauses the
-process, and tells the checkers what it sees of it.
+The process is production code (`replica`, `raft`, `kv`, the WAL, the driver and the checkpoint writer) on the
+event loop of `env.loop`. This module starts, kills and pauses it, and reports its behaviour to the checkers.
 """
 
 from __future__ import annotations
@@ -58,11 +57,11 @@ from balsadb.storage.state.transfer import Outgoing
 from balsadb.storage.wal.log import Wal, WalOptions, WalWrite
 
 FILE_OPERATIONS_MAX = 12
-"""A process that ends in the middle of a start or a write does so before one of this many file operations."""
+"""A process that is killed during recovery or a write dies within this many file operations."""
 FETCH_BYTES_MAX = 4_000
 SLOW_SYNC_US_MAX = 2_000_000
 PREEMPTED = 0.02
-"""Probability that the process loses its processor while it looks at the clock."""
+"""Probability that the process is preempted when it reads the clock to measure a duration."""
 PREEMPTED_S_MAX = 0.002
 START_MS = 1_600_000_000_000
 """Wall clock at the start of a run."""
@@ -76,11 +75,11 @@ SMALL = Options(
     cache_bytes_max=600,
     reads_max=3,
 )
-"""Tiny caches and windows: every bound is met all the time."""
+"""Tiny caches and windows, so that every limit is hit constantly."""
 
 
 class Cluster(Protocol):
-    """What a server needs of a `sim.world.World`, and what it reports there."""
+    """What a server needs from a `sim.world.World`, and the callbacks through which it reports."""
 
     plan: FaultPlan
     healthy: bool
@@ -118,26 +117,28 @@ class Server:
     def __init__(
         self, world: Cluster, node_id: NodeId, rng: random.Random, joins: Configuration | None = None
     ) -> None:
-        """`joins` is what a server that was no initial member has heard of the cluster."""
+        """`joins` is the configuration that a server joining later was given; None for an initial member."""
         self.id = node_id
         self.joins = joins
         self._admitted = joins is None
-        """Whether it may vote: one that joined may when the log knows its directory (rule W5)."""
+        """Whether the server may vote. One that joined may once the log records its data directory's id (rule
+        W5).
+        """
         self.replica: Replica | None = None
-        """The process; None while it is down."""
+        """The running replica; None while the process is down."""
         self.paused = False
         self.wall_offset_ms = 0
-        """How wrong this machine's wall clock is."""
+        """The error of this machine's wall clock."""
         self.durable = HardState()
-        """What this server has promised: the newest hard state on its disk."""
+        """The latest hard state (term, vote, commit index) that this server has synced."""
         self.starts = 0
         self.broken: str | None = None
-        """Why this server must not start again: what its disk holds can't be trusted any more."""
+        """Why this server must not restart, if its data can no longer be trusted; otherwise None."""
         self.damaged = False
-        """Whether a bit has flipped on its disk. Only then it may refuse to start."""
+        """Whether a bit was flipped on this server's disk. Only then may it refuse to start."""
         self.bugs = Bugs(node_id, rng)
         self.flags: dict[str, int] = {}
-        """Options that an operator gives its next start."""
+        """Replica options that the simulated operator passes at the next start."""
         self._world = world
         self._rng = rng
         self.disk = Disk(random.Random(rng.getrandbits(64)))
@@ -145,9 +146,9 @@ class Server:
         if world.plan.log_bytes_max:
             self._segment_bytes = world.plan.log_bytes_max // 4
         self.states_sent = 0
-        """How often it began to send its state to another server."""
+        """The number of snapshot transfers that this server has started."""
         self.installs = 0
-        """How often it went on from the state of another server."""
+        """The number of snapshots that this server has installed."""
         self.state = SimulatedState(
             self.disk,
             random.Random(rng.getrandbits(64)),
@@ -155,7 +156,7 @@ class Server:
             self._replaced,
         )
         self._store: SimulatedStore | None = None
-        """The state that the process works with, as far as was seen."""
+        """The state store that the process was last seen using."""
         self._received = Received()
         self._tail_bytes = 0
         """Bytes of the log that are kept for slow followers."""
@@ -166,9 +167,9 @@ class Server:
         self._checkpoints: CheckpointWriter | None = None
         self._receiver: SnapshotReceiver | None = None
         self._preempted_s = 0.0
-        """For how long the process did not run while it took the time by its clock."""
+        """Total time for which the process was preempted, which `seconds` adds to the clock."""
         self._buffered: list[Message] = []
-        """What a paused process has not read yet."""
+        """Messages that arrived while the process was paused."""
         self._observation: Observation | None = None
 
     # ---------------------------------------------------------------- lifecycle
@@ -179,7 +180,9 @@ class Server:
         return self.replica is not None and not self.paused
 
     def start(self) -> None:
-        """Start a process on what the disk holds; it may fail, or end before it has begun."""
+        """Start a process from the data on disk. Recovery may fail, or the process may be killed
+        during it.
+        """
         assert self.replica is None
         if self.broken is not None:
             return
@@ -274,13 +277,15 @@ class Server:
         self._run(self.replica)
 
     def _run(self, replica: Replica) -> None:
-        """Let the process run, as `server.node` does it."""
+        """Wire up and start the driver, checkpoint writer and snapshot transfer, as a production
+        node does.
+        """
         assert self._wal is not None
         assert self._store is not None
         self._loop = self._new_loop()
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
-        store = cast(StateStore, self._store)  # what is used of it
+        store = cast(StateStore, self._store)  # it has the methods that are used
         checkpoints = self._checkpoints = CheckpointWriter(
             replica, self._wal, store, self._tail_bytes, loop, driver.wake, self.seconds
         )
@@ -318,9 +323,10 @@ class Server:
         return self._log_disk
 
     def _initial(self) -> Configuration:
-        """Return the configuration before the first one in the log, as far as this server knows.
+        """Return the configuration that precedes the first one in the log, as far as this server knows.
 
-        One that joins takes that of the day, without itself; see `server.node`.
+        A joining server uses the configuration at the time it joined, without itself, as a production node
+        does.
         """
         if self.joins is None:
             return self._world.configuration
@@ -328,7 +334,7 @@ class Server:
         return structs.replace(self.joins, voters=voters, outgoing=(), learners=(), promote=(), retire=())
 
     def meet(self, other: NodeId) -> None:
-        """Take what a hello says."""
+        """Record a peer's feature level and identity, as its hello message would announce them."""
         if self.replica is not None:
             self.replica.levels[other] = NEWEST
             self.replica.identities[other] = (b"store-%d" % other, f"client:{other}")
@@ -338,7 +344,7 @@ class Server:
         options = ReplicaOptions(payload_commands_max=3) if plan.small_caches else ReplicaOptions()
         enough = rng.choice((1, 1, 4, 64))
         options = structs.replace(options, collect_commands_min=enough if plan.collecting else 1)
-        if plan.collecting and enough == 4:  # for once there are few readers
+        if plan.collecting and enough == 4:  # in some runs, batch for even a few readers
             options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
         self._tail_bytes = rng.choice((0, 500, 5_000))
         if plan.log_bytes_max:
@@ -355,12 +361,12 @@ class Server:
         )
 
     def _unreleased_bytes(self) -> int:
-        """Return how much log a start finds behind the tail. Without a maximum a start counts from zero."""
+        """Return the log's size beyond the retained tail at startup, or 0 if the plan sets no log limit."""
         assert self._wal is not None
         return max(0, self._wal.bytes - self._tail_bytes) if self._world.plan.log_bytes_max else 0
 
     def end(self, *, power_loss: bool) -> None:
-        """End the process; with `power_loss` the machine forgets what it had not synced."""
+        """Kill the process. With `power_loss`, unsynced writes may be lost as well."""
         self.paused = False
         was_up, self.replica = self.replica is not None, None
         self._world.connections.ended(self._loop, silently=power_loss)
@@ -376,7 +382,7 @@ class Server:
         self._world.ended(self, was_up=was_up)
 
     def _interrupt(self, jobs: list[Callable[[], object]]) -> None:
-        """End what the process's threads were doing to its files somewhere in the middle."""
+        """Run the pending jobs of a killed process's threads, each up to a random file operation."""
         self._rng.shuffle(jobs)
         for job in jobs:
             self.disk.interrupt_after(self._rng.randrange(FILE_OPERATIONS_MAX))
@@ -386,20 +392,20 @@ class Server:
             self._world.log_checker.in_doubt(self.id, flying.first_index)
 
     def _stopped(self, cause: BaseException | None) -> None:
-        """Note that the process has ended because of a fault of this machine."""
+        """Handle a process that has exited on a local fault, or was killed during a file operation."""
         if cause is not None and (isinstance(cause, EntriesLost) or not isinstance(cause, LocalFault)):
-            raise cause  # a disk that loses what it has synced is not simulated; and the rest are bugs
+            raise cause  # a bug: the simulated disk never loses synced entries
         if isinstance(cause, DataError) and not self.damaged:
             self.broken = str(cause)
         self.end(power_loss=cause is None and self._rng.random() < 0.5)
 
     def pause(self) -> None:
-        """Stop the process in its tracks."""
+        """Pause the process, like SIGSTOP."""
         self.paused = True
         self._loop.pause()
 
     def resume(self) -> None:
-        """Let a paused process find out what it missed."""
+        """Resume a paused process, and deliver the messages that arrived meanwhile."""
         if not self.paused:
             return
         self.paused = False
@@ -414,11 +420,13 @@ class Server:
         return START_MS + self._world.scheduler.now_ms + self.wall_offset_ms
 
     def monotonic_ms(self) -> int:
-        """Return what this machine's steady clock shows."""
+        """Return the time of this machine's monotonic clock."""
         return self._world.scheduler.now_ms
 
     def seconds(self) -> float:
-        """Return a time from which durations are measured. Some are long: others have the processor."""
+        """Return the clock for measuring durations. It sometimes jumps ahead, as if the process was
+        preempted.
+        """
         if self._rng.random() < PREEMPTED:
             self._preempted_s += self._rng.random() * PREEMPTED_S_MAX
         return self._world.scheduler.now_us / 1e6 + self._preempted_s
@@ -448,7 +456,7 @@ class Server:
             self.replica.peer_up(peer)
             self.wake()
 
-    # -------------------------------------------------------------- what it does
+    # -------------------------------------------------------------------- output
 
     def send(self, target: NodeId, messages: list[Message]) -> None:
         """Give messages to the network."""
@@ -466,7 +474,7 @@ class Server:
             self._admitted = self.replica.node.eligible = True
 
     def _look(self) -> None:
-        """Look at the process after a turn."""
+        """Run the checkers on the process after a turn."""
         if self.replica is None:
             return
         assert self._observation is not None
@@ -477,7 +485,7 @@ class Server:
         self._world.turned(self)
 
     def sync_us(self, write: WalWrite) -> int:
-        """Return how long a write takes to become durable; the process may end meanwhile."""
+        """Return a random duration for a write and its sync, and possibly schedule a crash during it."""
         world, plan = self._world, self._world.plan
         slow = not world.healthy and self._rng.random() < plan.slow_sync
         sync_us = (
@@ -497,7 +505,7 @@ class Server:
             self.end(power_loss=self._rng.random() < 0.5)
 
     def _synced(self, done: Callable[[WalWrite], None], write: WalWrite) -> None:
-        """Tell what has just become durable."""
+        """Report a completed log write to the checkers and the trace, and then to the driver."""
         world, entries, state = self._world, _entries(write), write.hard_state
         world.log_checker.synced(self.id, entries)
         first, last, term = (entries[0][0], *entries[-1][:2]) if entries else (0, 0, 0)
@@ -510,7 +518,7 @@ class Server:
         world.note(what, self.id, first=first, last=last)
         done(write)
 
-    # ---------------------------------------------------------------- the state
+    # ---------------------------------------------------------------- snapshots
 
     def _copy_state(self, store: StateStore, index: Index) -> Outgoing:
         self.disk.step("create", "outgoing", grows=True)
@@ -522,17 +530,19 @@ class Server:
         return self._world.connections.call(self.id, node, self._world.servers[node].accept)
 
     def accept(self) -> tuple[Host, asyncio.Protocol] | None:
-        """Return what takes a connection from another server; None while no process runs."""
+        """Accept a snapshot connection: return its host and protocol, or None if the process is down."""
         return None if self._receiver is None else (self._loop, Door(self._receiver, self._acknowledges))
 
     def accept_client(self) -> tuple[Host, asyncio.Protocol] | None:
-        """Return what takes a connection from a Clerk; None while there is nothing that serves."""
+        """Accept a Clerk's connection: return its host and protocol, or None if the server is not serving."""
         if self.replica is None or self.replica.outside:
             return None
         return self._loop, ClientPort(self)
 
     def _acknowledges(self, index: Index) -> None:
-        """See that it has the state which it says it has: the sender lets the log before it go."""
+        """Check that the server has the snapshot it acknowledges, because the sender may now
+        compact its log.
+        """
         assert self.replica is not None
         state = self.state.bookkeeping
         if index > max(self.replica.machine.applied_index, state.index if state else 0):
@@ -540,14 +550,14 @@ class Server:
             raise SafetyViolation("durability", what, servers=(self.id,))
 
     def _replaced(self, state: StateMetadata) -> None:
-        """Note that the state of another server counts here from now on."""
+        """Tell the checkers that a received snapshot has durably replaced this server's state."""
         assert self._driver is not None
         self._world.log_checker.covered(self.id, state.index)
         if self._driver.replica.node.log.term_at(state.index) != state.term:
             self._world.log_checker.replaced(self.id, state.index)
 
     def _installed(self, store: SimulatedStore) -> None:
-        """Note that the process goes on from it."""
+        """Record that the process has switched to an installed snapshot."""
         assert self.replica is not None
         self._store = store
         self._world.note(f"server {self.id} has installed a state", self.id)
@@ -555,7 +565,7 @@ class Server:
         self._observation = Observation(self.replica.node)
 
     def _after(self, delay_us: int, callback: Callable[..., None], *arguments: object) -> None:
-        """Call back unless the process has ended by then; a paused one is called when it goes on."""
+        """Schedule a callback in this process. It is dropped if the process dies, and delayed by a pause."""
         self._loop.call_later(delay_us / 1e6, callback, *arguments)
 
     def _applied(self, index: int, term: int, payload: bytes) -> None:

@@ -1,4 +1,4 @@
-"""What happened in a run, and the part of it that explains a failure."""
+"""The events of a run, and the selection of those that explain a failure."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
 
 TOLD_MAX = 40
-"""Events that a report shows at most: the last ones."""
+"""Maximum number of events in a report, which shows the last ones."""
 
 
 class Event(NamedTuple):
-    """Something that happened."""
+    """One event in the trace."""
 
     at_us: int
     """Simulated microseconds."""
     what: str
     servers: tuple[NodeId, ...]
-    """The servers that it concerns; empty for all."""
+    """The servers involved; empty means all."""
     first: Index
-    """The log entries that it is about, up to `last`; 0 when it is about none."""
+    """The log entries involved are `first` to `last`; 0 if there are none."""
     last: Index
     routine: bool
-    """True for what goes on all the time and rarely explains anything."""
+    """True for frequent events that rarely explain a failure, such as heartbeats."""
 
     def __str__(self) -> str:
         return f"{self.at_us} {self.what}"
@@ -49,7 +49,7 @@ class Event(NamedTuple):
 def explaining(events: Sequence[Event], failure: Exception) -> list[str]:
     """Return the lines of the last events that have to do with a failure."""
     if not isinstance(failure, SafetyViolation):
-        return [str(event) for event in events[-TOLD_MAX:]]  # of a standstill, everything may be the reason
+        return [str(event) for event in events[-TOLD_MAX:]]  # any event may explain a stall
     concerned = (event for event in reversed(events) if _concerns(event, failure))
     return [str(event) for event in islice(concerned, TOLD_MAX)][::-1]
 
@@ -116,4 +116,4 @@ _ABOUT: Mapping[type, Callable[[Any], _About]] = {
     VoteRequest: _vote_request,
     VoteResponse: _vote_response,
 }
-"""What is said of a message besides its kind and term, and which entries it is about."""
+"""For each message type, a function that returns its details for the trace and the entries involved."""

@@ -1,4 +1,4 @@
-"""What simulated clients and connections may know of the world and its servers, which import them."""
+"""Protocols for the world and its servers, so that workloads and connections avoid circular imports."""
 
 from __future__ import annotations
 

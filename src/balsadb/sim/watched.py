@@ -1,4 +1,4 @@
-"""The state machines of the simulator, in a module that can be compiled as their base class is."""
+"""The simulator's instrumented state machines, in their own module so that mypyc can compile them."""
 
 from __future__ import annotations
 
@@ -20,17 +20,19 @@ from balsadb.sim.checkers.witness import AppliedOrder
 
 
 class Reference(StateMachine):
-    """Applies every entry once, in memory, and is never checkpointed, started or replaced."""
+    """The reference model: applies every entry once, in memory, without checkpoints, restarts or
+    snapshots.
+    """
 
     def __init__(self, members: tuple[NodeId, ...]) -> None:
         super().__init__(members)
         self.on_applied: Callable[[Outcome | None], None] | None = None
-        """Is told of each entry, with what became of its commands."""
+        """Called after each entry with the outcome of its commands, or None if it has none."""
         self.verdicts = EqualVerdicts()
         self.drifted = False
-        """True once a planted bug has given a server another state."""
+        """True once an injected bug has made a server's state diverge."""
         self.checksums = [0]
-        """After each entry."""
+        """The state checksum after each entry, by log index."""
 
     def _end(self, ran: bool) -> None:
         super()._end(ran)
@@ -46,7 +48,7 @@ class Reference(StateMachine):
         batch: Batch | None = None,
         skips: tuple[int, ...] = (),
     ) -> Outcome:
-        """Apply and report."""
+        """Apply an entry of commands, and call `on_applied`."""
         outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
         if self.on_applied is not None:
             self.on_applied(outcome)
@@ -55,7 +57,7 @@ class Reference(StateMachine):
     def apply_empty(
         self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
     ) -> None:
-        """Apply and report."""
+        """Apply an empty entry, and call `on_applied`."""
         super().apply_empty(index, term, time_ms, appliers, skips)
         if self.on_applied is not None:
             self.on_applied(None)
@@ -70,13 +72,13 @@ class Reference(StateMachine):
         payload: bytes,
         skips: tuple[int, ...] = (),
     ) -> None:
-        """Apply and report."""
+        """Apply a membership entry, and call `on_applied`."""
         super().apply_membership(index, term, time_ms, members, removed, payload, skips)
         if self.on_applied is not None:
             self.on_applied(None)
 
     def take_messages(self) -> list[Publication]:
-        """Return what was published since the last time, and forget it with all else that was observed."""
+        """Return the messages published since the last call, and clear all recorded side effects."""
         observed = self.observed
         messages, observed.messages = observed.messages, []
         observed.changes, observed.database_replaced = {}, False
@@ -91,10 +93,10 @@ class Reference(StateMachine):
 
 
 class WatchedMachine(StateMachine):
-    """A state machine that reports every entry before it applies it."""
+    """A server's state machine, which reports each entry to the checkers and triggers the injected bugs."""
 
     restored_index: int = 0
-    """Index of the state with which it began, or which has taken the place of its own."""
+    """The index of the checkpoint or snapshot from which the state was last restored."""
 
     def __init__(
         self,
@@ -107,7 +109,7 @@ class WatchedMachine(StateMachine):
         reference: Reference,
         bugs: Bugs,
     ) -> None:
-        """`reference` applies every entry when the first server has."""
+        """The first server to apply an entry also applies it to `reference`."""
         super().__init__(members, base, bookkeeping, cache_bytes_max)
         self._watch = watch
         self._order = order
@@ -115,12 +117,14 @@ class WatchedMachine(StateMachine):
         self._bugs = bugs
 
     def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
-        """Go on from a state."""
+        """Restore the state from a checkpoint or a snapshot."""
         super().restore(base, bookkeeping, sessions)
         self.restored_index = bookkeeping.index
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
-        """Run the commands. One that raises does so when all have made their changes, the worst moment."""
+        """Run a batch. An injected exception comes after all commands have made their changes: the worst
+        case.
+        """
         outcome, space = super()._run(payload, reads, batch), self._space
         if batch is None or not outcome.ran:
             return outcome
@@ -139,12 +143,14 @@ class WatchedMachine(StateMachine):
 
     @property
     def has_drifted(self) -> bool:
-        """Tell whether a planted bug has changed its state, here or on the server that has sent it."""
+        """Whether an injected bug has made this state diverge, here or on the server that sent the
+        snapshot.
+        """
         reference = self._reference
         return reference.drifted and self.checksum != reference.checksums[self.applied_index]
 
     def limit_history(self, bytes_max: int) -> None:
-        """Keep only so much of what happens to keys."""
+        """Limit the size of the change feed's history."""
         self._space.history.bytes_max = bytes_max
 
     def _is_first(self, index: int) -> bool:
@@ -160,7 +166,7 @@ class WatchedMachine(StateMachine):
         batch: Batch | None = None,
         skips: tuple[int, ...] = (),
     ) -> Outcome:
-        """Report and apply."""
+        """Report an entry of commands to the checkers, and apply it."""
         self._watch(index, term, payload)
         outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
         if self._is_first(index):
@@ -171,7 +177,7 @@ class WatchedMachine(StateMachine):
     def apply_empty(
         self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
     ) -> None:
-        """Report and apply."""
+        """Report an empty entry to the checkers, and apply it."""
         self._watch(index, term, appliers)
         super().apply_empty(index, term, time_ms, appliers, skips)
         if self._is_first(index):
@@ -187,7 +193,7 @@ class WatchedMachine(StateMachine):
         payload: bytes,
         skips: tuple[int, ...] = (),
     ) -> None:
-        """Report and apply."""
+        """Report a membership entry to the checkers, and apply it."""
         self._watch(index, term, payload)
         super().apply_membership(index, term, time_ms, members, removed, payload, skips)
         if self._is_first(index):

@@ -1,8 +1,8 @@
-"""A whole simulated cluster with its clients, faults and checkers.
+"""One simulation run: a cluster with its workloads, faults and checkers.
 
-A run has two phases. In the safety phase everything that the plan allows goes wrong and the checkers watch
-every step. In the liveness phase the faults stop: the cluster must elect, commit and answer within a bound,
-and then the final values are read on every server and judged together with everything the clients saw.
+A run has two phases. In the safety phase, the faults of the plan are injected and the checkers watch every
+step. In the liveness phase, the faults stop, and the cluster must elect a leader, commit and reply within a
+time limit. The final values are then read on every server and checked together with the clients' history.
 """
 
 from __future__ import annotations
@@ -55,19 +55,19 @@ from balsadb.sim.workloads.visitor import Visitor
 SAFETY_US = 6_000_000
 """Length of the safety phase."""
 LIVENESS_US = 15_000_000
-"""A healed cluster must do everything asked of it within this."""
+"""Time limit of the liveness phase: the cluster must answer all requests within it."""
 PAD_US_MAX = 50_000
-"""Longest time between two large values."""
+"""Maximum interval between two filler writes (see `FaultPlan.padding_bytes`)."""
 PROBE_US = 5_000
-"""Time after which a server that refuses is asked again."""
+"""Minimum interval between two liveness probes of a server."""
 TYPES_CLIENTS = 3
 CLERKS = 2
 DIGEST_EVERY = 16
-"""States are compared at every index that this divides."""
+"""State digests are compared once per this many log entries."""
 
 
 class World:
-    """One run."""
+    """The cluster, clients, nemesis and checkers of one run."""
 
     def __init__(self, seed: int, plan: FaultPlan | None = None) -> None:
         self.seed = seed
@@ -78,7 +78,7 @@ class World:
         self.network = Network(self.scheduler, self._fork(rng), self.plan, self._deliver)
         self.connections = Connections(self, random.Random(f"connections of {seed}"))
         self._events: list[Event | tuple[int, Message]] = []
-        """Everything that has happened; arrivals of messages as they are, because they are many."""
+        """The trace. Message arrivals are stored unformatted, because there are so many."""
         self._hash = 0
         voters = tuple(range(1, self.plan.nodes + 1))
         self.configuration: Configuration = Configuration(
@@ -91,7 +91,7 @@ class World:
         self._digests = EqualDigests()
         self._log_time = LogTime()
         self._led: dict[Term, tuple[Configuration, Index]] = {}
-        """The last configuration of each leader, and how far it has committed."""
+        """For each term, the latest configuration and commit index of its leader."""
         self.servers: dict[NodeId, Server] = {}
         for node in voters:
             self.servers[node] = Server(self, node, self._fork(rng))
@@ -115,15 +115,17 @@ class World:
                 AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
             )
         self.repairs = Repairs(self)
-        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:  # those clients remove all keys
+        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:  # bulk clients flush all keys
             rng = random.Random(f"prober of {seed}")
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
-        """When each server was asked last."""
+        """When each server was last probed."""
         self._finals: list[Operation] = []
         self._answered: set[NodeId] = set()
-        """Servers whose final values were read; negative: that have answered a separate read."""
+        """The servers that have returned the final values. A negated id means that its separate read was
+        answered.
+        """
 
     def _add_clients(self, rng: random.Random) -> None:
         clients, keys, seed = self.clients, self._keys, self.seed
@@ -149,16 +151,16 @@ class World:
 
     @staticmethod
     def _fork(rng: random.Random) -> random.Random:
-        """Give a part its own random numbers, so that a change in one does not shift all others."""
+        """Derive a random generator for one component, so that changes to it don't affect the others."""
         return random.Random(rng.getrandbits(64))
 
     def build(self, node: NodeId, joins: Configuration) -> Server:
-        """Put up another machine, whose server is to join the cluster."""
+        """Create a machine whose server will join the cluster."""
         self.servers[node] = Server(self, node, self._fork(self._builder), joins)
         return self.servers[node]
 
     def ask(self, server: Server, words: list[bytes]) -> None:
-        """Ask a server for a change of the cluster itself; the answer is ignored."""
+        """Send a server a membership change or a leadership transfer, and ignore the reply."""
         if server.replica is not None:
             self.members.asked += 1
             request = Request(ConnectionOrder(None), RequestKind.CHANGE, [words], [], 1, sum(map(len, words)))
@@ -181,13 +183,13 @@ class World:
         self.judge()
 
     def _pad(self) -> None:
-        """Write something large to one of the servers, again and again; the answers are ignored."""
+        """Keep writing large filler values to random servers, and ignore the replies."""
         if self.healthy:
             return
         server = self._rng.choice(list(self.servers.values()))
         if server.replica is not None:
             size = self._rng.randint(1, self.plan.padding_bytes)
-            # Zeros too: the log must tell them from what a power loss has left out.
+            # Zeros too: recovery must distinguish them from sectors that a power loss left unwritten.
             value = self._rng.choice((b"\0", b"x")) * size
             request = Request(
                 ConnectionOrder(None), RequestKind.WRITE, [[b"SET", b"padding", value]], [], 1, size
@@ -197,7 +199,7 @@ class World:
         self.scheduler.after(self._rng.randrange(PAD_US_MAX), self._pad)
 
     def settle(self) -> None:
-        """End all faults and wait until every server serves; raises LivenessViolation if that takes long."""
+        """Stop all faults and wait until every server serves. Raises LivenessViolation on timeout."""
         self.healthy = self.network.healthy = True
         self.nemesis.stop()
         for server in self.servers.values():
@@ -219,8 +221,10 @@ class World:
             raise LivenessViolation(self._describe_standstill())
 
     def _probe(self, server: Server, node: NodeId) -> None:
-        """Ask a server for a write and for all final values, again and again until it answers."""
-        # Only when no client waits any more, so that nothing changes after the values were read.
+        """Send a server a write and reads of all final values, unless it has answered or a probe is in
+        flight.
+        """
+        # Wait until no client has a request in flight, so that nothing changes after the values are read.
         if any(client.waiting for client in self.clients):
             return
         asked = self._probes.values()
@@ -237,7 +241,7 @@ class World:
             self._probes[request] = node
             request.context = self.scheduler.now_us / 1e6
             server.replica.submit(request)
-            # A separate read takes another way than one that rides on a write; both must be answered.
+            # A separate read takes a different path than one attached to a write. Both must be answered.
             read = Request(ConnectionOrder(None), RequestKind.READ, commands[:1], [], 1, 1)
             self._probes[read] = -node
             server.replica.submit(read)
@@ -249,20 +253,20 @@ class World:
         members = [self.servers[node] for node in configuration.everyone()]
         working = [server for server in members if server.broken is None]
         if configuration.changing and not any(server.broken for server in members):
-            return False  # a change that has begun must end
+            return False  # a membership change must complete
         if not all({server.id, -server.id} <= self._answered for server in working):
             return False
         indexes = {s.replica.machine.applied_index if s.replica else -1 for s in working}
         return indexes == {self.log_checker.newest} and not self.repairs.is_outvoted(configuration)
 
     def _newest_configuration(self) -> Configuration:
-        """Return the configuration of the server that has applied most."""
+        """Return the configuration of the server with the highest applied index."""
         up = [server.replica for server in self.servers.values() if server.replica is not None]
         furthest = max(up, key=lambda replica: replica.machine.applied_index, default=None)
         return furthest.configuration if furthest else self.configuration
 
     def judge(self) -> None:
-        """Judge what the clients saw together with the final values."""
+        """Check the clients' history, together with the final values, and compare the servers' digests."""
         for client in self.clients:
             client.finish()
         history = [operation for client in self.clients for operation in client.history] + self._finals
@@ -291,7 +295,7 @@ class World:
             )
         return "\n".join(lines)
 
-    # ------------------------------------------------------------- what happens
+    # ------------------------------------------------------------------- events
 
     def note(
         self, what: str, *servers: NodeId, first: Index = 0, last: Index = 0, routine: bool = False
@@ -303,12 +307,12 @@ class World:
 
     @property
     def events(self) -> list[Event]:
-        """Everything that has happened so far."""
+        """The trace so far."""
         return [event if isinstance(event, Event) else message_event(*event) for event in self._events]
 
     @property
     def trace_hash(self) -> int:
-        """A number that two runs share only if the same happened in both."""
+        """A hash of all events, for checking that two runs were identical."""
         return self._hash
 
     def _deliver(self, message: Message) -> None:
@@ -339,7 +343,7 @@ class World:
                 self.scheduler.after(5_000, server.connected, other.id)
 
     def ended(self, server: Server, *, was_up: bool) -> None:
-        """Let all servers that were connected to an ended process notice."""
+        """Handle the end of a process: schedule its restart, and notify its clients and peers."""
         self.note(f"server {server.id} ends", server.id)
         if server.broken is not None:
             self.note(f"server {server.id} is broken: {server.broken}", server.id)
@@ -359,14 +363,14 @@ class World:
                 self.scheduler.after(1_000, other.lost, server.id)
 
     def turned(self, server: Server) -> None:
-        """Look at a server after a turn."""
+        """Run the checkers on a server after a turn."""
         assert server.replica is not None
         node = server.replica.node
         self.members.look(server.replica)
         if node.role is Role.LEADER:
             self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
-        if self.plan.small_caches:  # with room for everything, no bound is ever reached
+        if self.plan.small_caches:  # the default limits are never reached
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)
@@ -377,7 +381,7 @@ class World:
         return [server.replica.node.core for server in self.servers.values() if server.replica is not None]
 
     def applied(self, node: NodeId, index: Index, term: Term, payload: bytes) -> None:
-        """Look at an entry that a server is about to apply."""
+        """Check an entry that a server is about to apply."""
         self.note(f"server {node} applies {index} of term {term}", node, first=index, last=index)
         replica = self.servers[node].replica
         assert replica is not None
@@ -392,33 +396,33 @@ class World:
             if machine.has_drifted or server.replica.is_broken:
                 return
             if server.joins is not None and not machine.configuration:
-                return  # it knows the members only from the first configuration in the log on
+                return  # a joining server learns the members from the log's first configuration
             if self.reference.applied_index == machine.applied_index:
                 self._digests.observed(NO_NODE, machine.applied_index, self.reference.digest())
             self._digests.observed(server.id, machine.applied_index, machine.digest())
 
     def published(self, server: Server, messages: Sequence[Publication]) -> None:
-        """Bring messages to the subscribers of a server."""
+        """Deliver published messages to a server's subscribers."""
         self._acknowledged(server)
         if self.feeds is not None:
             self.feeds.listeners.published(server, messages)
 
     def missed(self, server: Server) -> None:
-        """Let the subscribers of a server know that messages have passed it by."""
+        """Tell a server's subscribers that it has skipped messages."""
         if self.feeds is not None:
             self.feeds.listeners.missed(server)
 
     def logged(self, server: Server, incidents: Sequence[Incident]) -> None:
-        """Look at what a server logs about entries that fail and states that differ."""
+        """Check the incidents that a server logs: failed entries and diverged states."""
         self.repairs.seen(server, incidents)
 
     def _acknowledged(self, server: Server) -> None:
-        """Check that what a client learns from the state of a server can't be lost any more."""
+        """Check that everything a client can learn from this server's state is durable on a quorum."""
         assert server.replica is not None
         self.log_checker.acknowledged(server.replica.gate.reached, self._in_force(server.replica))
 
     def finished(self, server: Server, request: Request) -> None:
-        """Bring an answer to its client."""
+        """Deliver a reply to its client, or record it if it answers a liveness probe."""
         client = request.order.owner
         refused = [getattr(reply, "text", None) for reply in request.replies or []]
         self.note(f"server {server.id} answers {refused}", server.id, routine=True)
@@ -440,10 +444,11 @@ class World:
                 self._finals.append(Operation(-node, Action.GET, key, b"", reply, request.context, now))
 
     def _in_force(self, replica: Replica) -> list[Configuration]:
-        """Return the configurations by whose majorities the newest applied entry may have been committed.
+        """Return the configurations whose quorums may have committed the latest applied entry.
 
-        That is the one applied here, or one behind it that is in force in a log without being applied, or was
-        in force at a leader that has committed the entry: the next leader may overwrite that one.
+        These are the one applied on this server, any later one that is in effect in some log but not yet
+        applied, and the last one of each leader that committed the entry, which the next leader may have
+        overwritten.
         """
         later = [s.replica.node.configuration for s in self.servers.values() if s.replica is not None]
         later += [led for led, commit in self._led.values() if commit >= replica.gate.reached]
@@ -451,5 +456,5 @@ class World:
 
     @property
     def leaders(self) -> list[NodeId]:
-        """Servers that believe to lead."""
+        """The servers that consider themselves the leader."""
         return [s.id for s in self.servers.values() if s.replica and s.replica.node.role is Role.LEADER]

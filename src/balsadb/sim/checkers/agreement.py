@@ -1,4 +1,4 @@
-"""State machine safety: whatever two servers apply at an index is the same entry (Raft paper, Figure 3)."""
+"""State machine safety: no two servers apply different entries at the same index (Raft paper, Figure 3)."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from balsadb.sim.failures import SafetyViolation
 
 
 class StateMachineSafety:
-    """Remembers what the first server that applied an index found there."""
+    """Records the first entry applied at each index, and compares later ones with it."""
 
     def __init__(self) -> None:
         self.entries: dict[Index, tuple[Term, int]] = {}
         """Term and checksum of the content of every applied entry."""
         self.known: dict[Index, Term] = {}
-        """Least term in which a server has applied each entry: it was committed in that term or before."""
+        """For each entry, the lowest term in which a server applied it. It was committed in that term or
+        earlier.
+        """
         self.newest: Index = 0
         """Greatest index that any server has applied."""
 
     def applied(self, node: NodeId, index: Index, term: Term, payload: bytes, now: Term) -> None:
-        """Note that a server applies an entry of `term` while it is in the term `now`."""
+        """Check an entry of `term` that a server applies while its current term is `now`."""
         self.known[index] = min(now, self.known.get(index, now))
         found = (term, google_crc32c.value(payload))
         first = self.entries.setdefault(index, found)

@@ -1,6 +1,6 @@
-"""Bounded memory: a node holds no more uncommitted proposals and waiting reads than it may (rules B1, R4).
+"""Bounded memory: a node's uncommitted proposals and pending reads stay within their limits (rules B1, R4).
 
-What is held is counted anew here; the counters of the node itself may be what is wrong.
+The checker counts them itself, because the node's own counters may be what is wrong.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from balsadb.sim.failures import SafetyViolation
 
 
 def check_bounds(node: Node) -> None:
-    """Look at what a server holds after a turn."""
+    """Check a server's pending proposals and reads after a turn."""
     core = node.core
     state, most = core.state, core.options.reads_max
     if isinstance(state, Leader):
@@ -38,7 +38,8 @@ def _check_proposals(core: Core) -> None:
         for entry in log.entries[max(floor + 1 - log.cache_first, 0) :]
         if entry.term == core.term and entry.kind is EntryKind.COMMANDS
     ]
-    # One is always admitted; the newest was admitted by its payload, before it became an entry.
+    # A single proposal is always admitted. The newest one was admitted by its payload size, without the entry
+    # header.
     if len(sizes) > 1 and sum(sizes) > most + ENTRY_OVERHEAD_BYTES:
         what = f"server {core.id} holds {sum(sizes)} bytes of uncommitted proposals and may hold {most}"
         raise SafetyViolation("bounds", what, servers=(core.id,))

@@ -1,7 +1,8 @@
-"""Leader completeness: a new leader has every entry that was committed in an earlier term (paper, Figure 3).
+"""Leader completeness: a new leader has all entries committed in earlier terms (Raft paper, Figure 3).
 
-An entry that a server applied in a term was committed in that term or before. The entry's own term says less:
-a later leader may commit what an earlier one has left, and a candidate of a term between may not have it.
+An entry that a server applied during some term was committed in that term or earlier. The entry's own term is
+no such bound: a later leader may commit an entry of an earlier one, and the leader of a term in between need
+not have it.
 """
 
 from __future__ import annotations
@@ -16,15 +17,15 @@ from balsadb.sim.failures import SafetyViolation
 def check_new_leader(
     node: Node, applied: Mapping[Index, tuple[Term, int]], known: Mapping[Index, Term], newest: Index
 ) -> None:
-    """Compare the log of a server that has just begun to lead with what was `applied` up to `newest`.
+    """Check the log of a newly elected leader against the entries `applied` so far, up to index `newest`.
 
-    `known` has, of each entry, the least term in which a server applied it.
+    `known` maps each index to the lowest term in which a server applied it.
     """
     # A candidate may get its last vote when a later term has already committed more.
     while newest and known[newest] >= node.term:
         newest -= 1
     if newest <= node.log.base_index:
-        return  # the state includes it; that states agree is another checker's matter
+        return  # compacted into the state, which the digest checker covers
     term = applied[newest][0]
     if node.last_index < newest or node.log.term_at(newest) != term:
         raise SafetyViolation(

@@ -1,4 +1,4 @@
-"""Equal states: servers with the same applied index have the same digest of all replicated state."""
+"""Replica agreement: servers with the same applied index have the same digest of the replicated state."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Durability: what a client was told is on the disks of a majority, and what was synced stays there.
+"""Durability: acknowledged entries are on the disks of a majority, and synced entries survive a restart.
 
-The checker keeps its own book of what each disk holds, from completed syncs alone. It asks no server what
-it believes to be durable, since a wrong belief is just the kind of bug that it looks for.
+The checker tracks the contents of each disk itself, from completed syncs only. It never asks a server what it
+considers durable, because a wrong belief there is exactly the kind of bug to find.
 """
 
 from __future__ import annotations
@@ -13,34 +13,36 @@ from balsadb.sim.failures import SafetyViolation
 
 
 class Durability:
-    """Knows which entries lie on which disk."""
+    """Tracks which entries are on which server's disk."""
 
     def __init__(self) -> None:
         self._on_disk: dict[NodeId, dict[Index, Term]] = {}
-        """By server, in the order of the indexes."""
+        """For each server, the terms of its synced entries, in index order."""
         self._covered: dict[NodeId, Index] = {}
-        """Index up to which each server's state on disk includes the log."""
+        """For each server, the last index that its durable checkpoint includes."""
         self._in_doubt: dict[NodeId, Index] = {}
-        """First entry of the write that a server's end has interrupted."""
+        """For each server, the first index of the log write that its crash interrupted."""
 
     def synced(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Note that entries (index, term, checksum), consecutive, are on a server's disk."""
+        """Record that consecutive entries (index, term, checksum) were synced to a server's disk."""
         book = self._on_disk.setdefault(node, {})
         if entries:
             for index in range(entries[0][0], next(reversed(book), 0) + 1):
-                book.pop(index, None)  # an entry replaces all from its index on
+                book.pop(index, None)  # a write truncates the log from its first index
         for index, term, _ in entries:
             book[index] = term
 
     def in_doubt(self, node: NodeId, first: Index) -> None:
-        """Note that a server ended while a write with entries from `first` on (0: none) was under way."""
+        """Record that a server crashed during a write of the entries from `first` on (0 if it had no
+        entries).
+        """
         if first:
             self._in_doubt[node] = first
 
     def recovered(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Compare what a starting server found on its disk with what it had synced.
+        """Check that a restarted server recovered what it had synced.
 
-        A write that was under way may have happened or not; everything before it must be there.
+        A write that was in flight may or may not have happened. Everything before it must be there.
         """
         found = {index: term for index, term, _ in entries}
         doubt = self._in_doubt.pop(node, None)
@@ -56,20 +58,24 @@ class Durability:
         self.synced(node, entries)
 
     def covered(self, node: NodeId, index: Index) -> None:
-        """Note that a server's state on disk includes everything up to `index`, which its log may let go."""
+        """Record that a server's durable checkpoint reaches `index`, so its log may be compacted up
+        to there.
+        """
         self._covered[node] = max(index, self._covered.get(node, 0))
 
     def replaced(self, node: NodeId, index: Index) -> None:
-        """Note that a state which a server's log does not continue took its place: the log goes (rule C4)."""
+        """Record that a server installed a snapshot that conflicts with its log, which is discarded (rule
+        C4).
+        """
         book = self._on_disk.get(node, {})
         for behind in [held for held in book if held > index]:
             del book[behind]
 
     def acknowledged(self, index: Index, term: Term, in_force: Sequence[Configuration]) -> None:
-        """Note that a client was told about the effects of an entry (or of a state that includes it).
+        """Check that an entry is durable on a quorum when a client learns of its effects.
 
-        While members change, an entry may be committed by a configuration that lies behind it in the log: one
-        of those that may be in force must have it on a quorum of disks.
+        During a membership change, a configuration that comes later in the log may have committed the entry.
+        A quorum of any configuration in `in_force` suffices.
         """
         if not any(self._decided(index, term, configuration) for configuration in in_force):
             nodes = sorted({node for c in in_force for node in (*c.voters, *c.outgoing)})

@@ -1,6 +1,7 @@
-"""Election safety: at most one leader a term (Raft paper, Figure 3), over all servers and all time.
+"""Election safety: there is at most one leader per term (Raft paper, Figure 3), over the whole run.
 
-No server leads a term twice either: one that has forgotten that it led would write other entries into it.
+Nor may a server lead the same term twice: after forgetting that it led, it would write different entries in
+that term.
 """
 
 from __future__ import annotations
@@ -10,14 +11,14 @@ from balsadb.sim.failures import SafetyViolation
 
 
 class ElectionSafety:
-    """Remembers the leader of each term, and the present leaders."""
+    """Records the leader of each term, and the servers that currently lead."""
 
     def __init__(self) -> None:
         self._leaders: dict[Term, NodeId] = {}
         self._leading: dict[NodeId, Term] = {}
 
     def began(self, node: NodeId, term: Term) -> bool:
-        """Note that a server believes to lead; tell whether it did not a moment ago."""
+        """Record that a server considers itself the leader, and return whether that is new."""
         if self._leading.get(node) == term:
             return False
         if (known := self._leaders.get(term)) is not None:
@@ -28,5 +29,5 @@ class ElectionSafety:
         return True
 
     def ended(self, node: NodeId) -> None:
-        """Note that a server does not lead, or not any more."""
+        """Record that a server is not the leader."""
         self._leading.pop(node, None)

@@ -1,8 +1,8 @@
-"""Every append exactly as often as it was acknowledged.
+"""Exactly-once appends: each acknowledged append happened once, and no append happened twice.
 
-All values that clients append are unique, so the final value of a key says of each append whether it
-happened, how often, and in which order. Linearizability would find the same faults; the ledger finds them
-at once, in any amount of history, and says which append it was.
+All appended values are unique, so the final value of a key shows whether, how often and in which order each
+append happened. The linearizability checker would find the same violations, but this one is fast on a history
+of any length and names the offending append.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ SEPARATOR = b","
 def check_ledger(
     history: Iterable[Operation], final: Mapping[bytes, bytes | None], overwritten: bool
 ) -> None:
-    """Check the appends of a history against the final values.
+    """Check the appends of a history against the final values of the keys.
 
-    `overwritten`: keys were also put and deleted, so that an acknowledged append may be gone; then only
-    doubled and foreign values are faults.
+    `overwritten` means that keys were also set and deleted, so an acknowledged append may be gone. Only
+    duplicates are violations then.
     """
     appends = [operation for operation in history if operation.action is Action.APPEND]
     known = {operation.argument for operation in appends}

@@ -1,17 +1,17 @@
-"""Is there an order of all operations that respects real time and explains every answer?
+"""Linearizability: is there an order of all operations that respects real time and explains every reply?
 
-The method is that of Wing and Gong (1993) with Lowe's memory of visited states (2017). Keys don't influence
-each other, so a history is linearizable when it is so key by key, which keeps each search small.
+The algorithm is that of Wing and Gong (1993) with Lowe's memoization of visited states (2017). Keys are
+independent, so each key is checked separately, which keeps the searches small.
 
-How one key is searched. All calls and returns stand in one list in the order of time. The search takes the
-first call whose answer fits the present state, lets it happen, and begins at the front again. When it meets
-the return of an operation that has not happened yet, nothing before it can wait any longer: it goes back to
-the last choice and tries the next call. A pair (set of happened operations, state) is never tried twice.
+The search for one key considers calls and returns in time order. It takes the first call whose reply matches
+the current value, applies it, and starts again from the front. When it reaches the return of an operation
+that has not been applied, it backtracks to the last choice and tries the next call. No pair of (applied
+operations, value) is tried twice.
 
-Operations without an answer have a call and no return: they may happen at any later time, or never. The
-search is over when every *answered* operation has happened.
+An operation without a reply has a call but no return: it may take effect at any later time, or never. The
+search succeeds once every operation *with* a reply has been applied.
 
-Where the log is known the search is spared nearly always: see `witness`.
+When the log order is known, the search is almost never needed: see `witness`.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ from balsadb.sim.checkers.witness import Effect, explains
 from balsadb.sim.history import Action, Operation, step
 
 STEPS_MAX = 2_000_000
-"""Steps that the search of one key may take; one that needs more gives up, which counts as a failure."""
+"""Maximum number of search steps for one key. Exceeding it counts as a failure."""
 
 
 class Verdict(Enum):
-    """What the checker found."""
+    """The result of a linearizability check."""
 
     LINEARIZABLE = "linearizable"
     VIOLATION = "not linearizable"
     GAVE_UP = "gave up"
-    """The search was too long. Never to be taken as a success."""
+    """The search exceeded its step limit. This must never count as a success."""
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -50,9 +50,9 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 def check(history: Iterable[Operation], steps_max: int = STEPS_MAX, order: Iterable[Effect] = ()) -> Finding:
-    """Return the first finding that is not LINEARIZABLE, or one that is when all keys are.
+    """Check every key. Return the first finding that is not LINEARIZABLE, or else a LINEARIZABLE one.
 
-    `order`, if there is one, is that in which the writes were probably done; it is tried first.
+    `order` is the probable order of the writes, if known. It is tried before any search.
     """
     by_key: dict[bytes, list[Operation]] = defaultdict(list)
     for operation in history:
@@ -71,7 +71,7 @@ def check(history: Iterable[Operation], steps_max: int = STEPS_MAX, order: Itera
 
 
 class _Search:
-    """The search of one key's history for an order that explains it."""
+    """The search for a linearization of one key's history."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._operations = operations
@@ -86,7 +86,9 @@ class _Search:
         )
         self._seen = _states_seen(operations, self._reads)
         self._before = [0] * len(operations)
-        """Of each operation, those that must have happened before it besides those that returned earlier."""
+        """For each operation, a bit set of operations that must precede it in addition to the real-time
+        order.
+        """
         self._filler = _filler(operations)
         self._unread = self._find_unread(self._reads)
         self._twins = self._find_twins()
@@ -97,12 +99,12 @@ class _Search:
         return returned
 
     def run(self, steps_max: int) -> Verdict:
-        """Try orders until one explains every answer or none is left.
+        """Try orders until one explains every reply or none is left.
 
-        Few of the operations whose effect was never read are ever needed, and each one allowed multiplies the
-        orders. So orders with none of them are tried first, then with a few, then with all. And clients that
-        send several at once nearly always find them done in that order, though linearizability does not ask
-        for it: such orders, which are far fewer, are tried before all others.
+        Two heuristics find a linearization sooner. Operations whose effect no read observed are rarely
+        needed, and each one multiplies the number of orders, so orders with none of them are tried first,
+        then with a few, then with all. And pipelined operations almost always take effect in the order sent,
+        although linearizability does not require it, so these far fewer orders are tried before all others.
         """
         if self._seen is None:
             return Verdict.VIOLATION
@@ -123,7 +125,7 @@ class _Search:
         return verdict
 
     def _find_before(self) -> list[int]:
-        """Find, for each operation, the answered ones that its client sent before it."""
+        """For each operation, return the bit set of answered operations that its client sent earlier."""
         sent: dict[int, int] = defaultdict(int)
         before = []
         for number, operation in enumerate(self._operations):
@@ -159,10 +161,10 @@ class _Search:
     def _is_new(
         self, visited: dict[tuple[int, bytes | None], list[int]], happened: int, value: bytes | None
     ) -> bool:
-        """Note a state; False when one from which at least as much is possible was tried before.
+        """Record a search state. Return False if one that dominates it was already tried.
 
-        Operations without an answer need not happen. So of two states that differ only in them, the one
-        in which fewer have happened can go wherever the other can.
+        Operations without a reply need not take effect. So if two states differ only in those, the one that
+        has applied a subset of them can reach everything that the other can.
         """
         unanswered = happened & ~self._all
         tried = visited.setdefault((happened & self._all, value), [])
@@ -172,7 +174,9 @@ class _Search:
         return True
 
     def _candidates(self, happened: int, oldest: int, first: int) -> Iterator[int]:
-        """Operations that may happen next; those without an answer last, since they need not happen."""
+        """Yield the operations that may take effect next. Those without a reply come last, as they are
+        optional.
+        """
         limit = self._limit(oldest)
         for numbers in (self._by_call[first:], self._open):
             for number in numbers:
@@ -187,7 +191,7 @@ class _Search:
                     yield number
 
     def _find_unread(self, reads: Sequence[bytes]) -> list[int]:
-        """Find the operations without an answer of which no read shows that they happened."""
+        """Return the operations without a reply whose effect no read observed."""
         operations = self._operations
         return [
             number
@@ -197,9 +201,9 @@ class _Search:
         ]
 
     def _find_twins(self) -> dict[int, int]:
-        """Find, for each unread operation, an earlier one of the same effect that can stand in for it.
+        """Map each unobserved operation to an earlier, interchangeable one, so that only one order is tried.
 
-        Their values have the same length and neither was read, so it can't be told which one happened.
+        Two are interchangeable if they have the same action and value length, because neither value was read.
         """
         newest: dict[tuple[Action, int], int] = {}
         twins: dict[int, int] = {}
@@ -212,7 +216,7 @@ class _Search:
         return twins
 
     def _blur(self, value: bytes | None) -> bytes | None:
-        """Keep only the length of a state that no read can ever show, since no read begins with it."""
+        """Reduce a value to its length if it is no prefix of any read, so that such search states merge."""
         if value is None or self._filler is None:
             return value
         nearest = bisect_left(self._reads, value)
@@ -221,15 +225,18 @@ class _Search:
         return self._filler * len(value)
 
     def _limit(self, oldest: int) -> float:
-        """Time of the next return: nothing called later may happen before that operation has."""
+        """Return the time of the next pending return. No operation called after it may be
+        linearized first.
+        """
         return self._returned(self._by_return[oldest]) if oldest < len(self._by_return) else float("inf")
 
     def _advance(
         self, happened: int, value: bytes | None, oldest: int, first: int
     ) -> tuple[int, bytes | None, int, int]:
-        """Let everything happen that may and changes nothing: what is possible after it, was so before.
+        """Greedily apply all enabled operations that leave the value unchanged, which never rules out a
+        solution.
 
-        `oldest` counts in `_by_return` and `first` in `_by_call`; all operations before them have happened.
+        `oldest` indexes `_by_return` and `first` indexes `_by_call`. All operations before them are applied.
         """
         operations, by_call, by_return = self._operations, self._by_call, self._by_return
         while True:
@@ -265,17 +272,16 @@ def _filler(operations: Sequence[Operation]) -> bytes | None:
 
 
 def _longest(reads: Iterable[bytes]) -> list[bytes]:
-    """Return the reads that no other one begins with, sorted: what appends made of the others."""
+    """Return the sorted read results that are not a prefix of another one."""
     ordered = sorted(set(reads))
     return [read for read, after in pairwise([*ordered, b""]) if not after.startswith(read)]
 
 
 def _states_seen(operations: Sequence[Operation], reads: Sequence[bytes]) -> dict[int, bytes] | None:
-    """Find which state each append must have left behind, where a read tells.
+    """Infer from the reads which value each append must have produced.
 
-    A value that was appended once and by one operation only, and that a read shows, stood at the end of the
-    state when it was appended: everything before it in the read is what was there. Returns None when two
-    reads tell different things, which no order explains.
+    If a read contains a unique appended value, then the key's value right after that append was the read's
+    prefix that ends with it. Returns None if the reads contradict each other, which no order can explain.
     """
     unique = _unique([op.argument for op in operations if op.action in (Action.APPEND, Action.PUT)])
     seen: dict[int, bytes] = {}
@@ -292,10 +298,10 @@ def _states_seen(operations: Sequence[Operation], reads: Sequence[bytes]) -> dic
 
 
 def _unique(arguments: Sequence[bytes]) -> set[bytes]:
-    """Return the arguments that can come into a state only by being appended themselves.
+    """Return the arguments that can appear in a value only through their own operation.
 
-    That is so when all arguments end with the same separator and have no other one inside, and when no
-    other argument ends like it.
+    That holds if every argument ends with the same separator and has none inside, and if the argument is not
+    a suffix of another one.
     """
     separator = arguments[0][-1:] if arguments else b""
     if not separator or any(argument.find(separator) != len(argument) - 1 for argument in arguments):
@@ -305,5 +311,5 @@ def _unique(arguments: Sequence[bytes]) -> set[bytes]:
 
 
 def check_key(operations: Sequence[Operation], steps_max: int = STEPS_MAX) -> Verdict:
-    """Judge all operations on one key, given in the order of their calls."""
+    """Check the operations on one key, which must be sorted by call time."""
     return _Search(operations).run(steps_max)

@@ -1,7 +1,7 @@
-"""Brings what is seen of the servers to the checkers: one observer for all promises about the log.
+"""Feeds observations of the servers to the checkers of the Raft log's invariants.
 
-Observations are made from outside, over all servers and all time: no server is asked what it believes about
-another. Each promise has its own module.
+The observations are made from outside and span the whole run: no server is asked what it believes about
+another. Each invariant has its own module.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class LogChecker:
         return self._agreement.newest
 
     def stepped(self, node: Node) -> bool:
-        """Look at a server after a turn; tell whether it has just begun to lead."""
+        """Check a server after a turn, and return whether it has just become the leader."""
         if node.role is not Role.LEADER:
             self._elections.ended(node.id)
             return False
@@ -46,15 +46,17 @@ class LogChecker:
         return True
 
     def recovered(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Look at the entries (index, term, checksum) that a starting server found on its disk."""
+        """Check the entries (index, term, checksum) that a starting server recovered from its disk."""
         self._durability.recovered(node, entries)
         self._matching.written(node, entries)
 
     def synced(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Look at entries whose sync has just been completed."""
+        """Check entries whose sync has just completed."""
         self._durability.synced(node, entries)
         self._matching.written(node, entries)
 
     def acknowledged(self, index: Index, in_force: Sequence[Configuration]) -> None:
-        """Look at the newest entry of the state from which a client was answered."""
+        """Check the durability of `index`, the last entry applied to the state from which a client was
+        answered.
+        """
         self._durability.acknowledged(index, self._agreement.entries[index][0], in_force)

@@ -1,9 +1,9 @@
-"""Log time counts what passes, however clocks jump: nothing lives longer or shorter than was asked (rule S6).
+"""Log time follows elapsed time despite wall clock jumps, so nothing expires early or late (rule S6).
 
-The steady clocks of all simulated servers are one, so the log time of each leader can be compared with that
-of every other. A leader may change it by a thousandth of what passes, or freely while nothing has a deadline.
-The next one goes on where another one was. Only when a server is up that has heard of no leader since its
-start may it have to believe the clocks; what follows from that is not judged.
+All simulated servers share one monotonic clock, so the log times of different leaders can be compared. A
+leader may slew log time by a thousandth of the elapsed time, or change it freely while nothing has an expiry
+time. A new leader must continue from the log time of an earlier one. Only if a running server has heard from
+no leader since its start may the wall clock have to be trusted; such a jump ends the checks of new leaders.
 """
 
 from __future__ import annotations
@@ -20,21 +20,23 @@ from balsadb.sim.failures import SafetyViolation
 EARLY_MS_MAX = 50
 """How far log time may jump ahead with a new leader."""
 LATE_MS_MAX = 10_000
-"""How far it may fall back: heartbeats may be under way for this long, or their receiver may be paused."""
+"""How far log time may fall back with a new leader: heartbeats may be delayed, or their receiver paused."""
 
 
 class LogTime:
-    """Remembers which log times leaders had."""
+    """Tracks each leader's log time, as an offset from the monotonic clock."""
 
     def __init__(self) -> None:
         self._leaders: dict[tuple[Term, NodeId], tuple[int, Millis] | None] = {}
-        """Offset of log time since something has a deadline, and since when that is; None: nothing has."""
+        """For each leader, its offset and the time when something first had an expiry time; None while
+        nothing has.
+        """
         self._offsets: set[int] = set()
-        """All that were seen."""
+        """All offsets that leaders have had."""
         self._judging = True
 
     def look(self, replica: Replica, now_ms: Millis, running: Callable[[], Iterable[Core]]) -> None:
-        """Look at a server after a turn; `running` gives all that run."""
+        """Check a server after a turn. `running` returns the Raft cores of all running servers."""
         core = replica.node.core
         if not isinstance(core.state, Leader):
             return

@@ -1,4 +1,4 @@
-"""Log matching: entries with the same index and term are the same entry, on every disk and for ever."""
+"""Log matching: entries with the same index and term are identical, on every disk and at all times."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class LogMatching:
         self._contents: dict[tuple[Index, Term], int] = {}
 
     def written(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Note entries (index, term, checksum) on a server's disk."""
+        """Check entries (index, term, checksum) that are on a server's disk."""
         contents = self._contents
         for index, term, checksum in entries:
             if contents.setdefault((index, term), checksum) != checksum:

@@ -1,7 +1,7 @@
-"""Order within a connection: its operations take effect and are answered in the order sent (rule P6).
+"""Per-connection order: operations take effect and are answered in the order sent (rule P6).
 
-Linearizability does not promise this: operations of one pipeline overlap in time, and any order of them is
-linearizable. Every client sends unique values, so a read tells which of its connection's appends it has seen.
+Linearizability does not guarantee this: pipelined operations overlap in time, so any order of them is
+linearizable. All values are unique, so a read shows which of its connection's appends preceded it.
 """
 
 from __future__ import annotations
@@ -16,24 +16,24 @@ class OrderChecker:
 
     def __init__(self, only_appends: bool) -> None:
         self._only_appends = only_appends
-        """False: values are also replaced and removed by others, so that an own one may be gone."""
+        """False if keys are also set and deleted, so that this connection's appends may disappear."""
         self._appended: dict[bytes, set[bytes]] = {}
-        """By key: values whose append was answered."""
+        """For each key, the values whose append has been acknowledged."""
         self._due: dict[bytes, set[bytes]] = {}
-        """By key: values whose answer is still due."""
+        """For each key, the values of the writes in flight."""
 
     def reconnected(self) -> None:
-        """Begin anew: another connection promises nothing about this one."""
+        """Reset the checker: there are no ordering guarantees across connections."""
         self._appended.clear()
         self._due.clear()
 
     def sent(self, action: Action, key: bytes, argument: bytes) -> None:
-        """Note an operation that leaves."""
+        """Record an operation that is being sent."""
         if action in (Action.APPEND, Action.PUT):
             self._due.setdefault(key, set()).add(argument)
 
     def answered(self, action: Action, key: bytes, argument: bytes, reply: Reply) -> None:
-        """Note the answer of the oldest operation under way."""
+        """Check the reply to the oldest operation in flight."""
         due, appended = self._due.get(key, set()), self._appended.setdefault(key, set())
         if action is Action.GET and isinstance(reply, bytes):
             early = next((value for value in due if value in reply), None)

@@ -1,7 +1,7 @@
-"""Terms and votes that a server has made durable are never taken back (Raft paper, Figure 2).
+"""A server never forgets a term or a vote that it has synced (Raft paper, Figure 2).
 
-A vote that is forgotten breaks election safety only when another candidate asks in the same term, which is
-rare. So it is checked at every restart, also without such a candidate.
+A forgotten vote breaks election safety only if another candidate asks for it in the same term, which is rare.
+So term and vote are checked directly at every restart.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ def check_restart(node: Node, durable: HardState) -> None:
     if node.term < durable.term:
         what = f"server {node.id} restarted in term {node.term} after {durable.term}"
         raise SafetyViolation("promises", what, servers=(node.id,))
-    # An interrupted write may have brought a later term, or the first vote of this one.
+    # An interrupted write may have persisted a later term, or the first vote of this term.
     if node.term == durable.term and durable.vote not in (NO_NODE, node.core.vote):
         what = f"server {node.id} voted for {durable.vote} in term {node.term} and knows {node.core.vote}"
         raise SafetyViolation("promises", what, servers=(node.id,))

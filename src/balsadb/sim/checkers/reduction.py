@@ -1,12 +1,12 @@
-"""A short history that still is no linearizable one: what a reader needs of a long one.
+"""Shrinks a non-linearizable history to a short one that a person can read.
 
-Operations can't be left out at will, because what is left would be wrong for another reason: a read of a
-value whose append was left out proves nothing. Three changes are sound, since each only makes a history
-easier to explain; so what can't be explained after them could not be before:
+Operations can't be dropped arbitrarily, because the rest could fail for a different reason: a read of a value
+whose append was dropped proves nothing. These three reductions only make a history easier to linearize, so a
+violation that remains after them was there before:
 
-* to end it earlier: later calls are left out, and operations under way then have no answer;
-* to leave out a read;
-* to forget the answer of a write, so that it may have happened at any time after its call, or never.
+* truncate it: drop later calls, and treat the operations then in flight as unanswered;
+* drop a read;
+* drop the reply of a write, so that it may take effect at any time after its call, or never.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from balsadb.sim.checkers.linearizability import Verdict, check_key
 from balsadb.sim.history import Action, Operation
 
 STEPS_MAX = 5_000
-"""Steps of one search: a shorter history is kept only if it is quickly seen to be wrong."""
+"""Step limit of each search. A reduction is kept only if its violation is found this quickly."""
 
 
 def explain(operations: Sequence[Operation]) -> list[str]:
-    """Tell in as few lines as possible why the history of a key can't be explained."""
+    """Return a minimal description of why a key's history is not linearizable, as lines of text."""
     shorter = reduce(operations)
-    # A write without an answer is worth a line only if one read shows it and another does not.
+    # An unanswered write is shown only if some reads observed it and others did not.
     seen = [operation.result for operation in shorter if isinstance(operation.result, bytes)]
     told = [
         operation
@@ -37,10 +37,10 @@ def explain(operations: Sequence[Operation]) -> list[str]:
 
 
 def reduce(operations: Sequence[Operation]) -> list[Operation]:
-    """Return a shorter history of one key, in the order of its calls, that can't be explained either."""
+    """Return a reduced history of one key, sorted by call time, that is still not linearizable."""
     kept: list[Operation | None] = list(shortest_prefix(operations))
     size = len(kept)
-    while size:  # most of it has nothing to do with the violation, so large parts are tried first
+    while size:  # most operations are irrelevant, so try large chunks first
         for start in range(0, len(kept), size):
             weaker = [*kept[:start], *map(_weaker, kept[start : start + size]), *kept[start + size :]]
             if weaker != kept and _is_wrong(_present(weaker)):
@@ -60,7 +60,7 @@ def _weaker(operation: Operation | None) -> Operation | None:
 def shortest_prefix(operations: Sequence[Operation]) -> list[Operation]:
     """Return the history up to the first answer that can't be explained."""
     ends = sorted(operation.returned for operation in operations if operation.returned is not None)
-    low, high = 0, len(ends)  # all from `high` on are wrong; a longer prefix of a wrong history is wrong, too
+    low, high = 0, len(ends)  # binary search: every extension of a violating prefix violates too
     while low < high:
         middle = (low + high) // 2
         if _is_wrong(_until(operations, ends[middle])):

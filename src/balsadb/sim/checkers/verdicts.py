@@ -1,4 +1,4 @@
-"""All servers that apply an entry skip the same commands of it (rule S9)."""
+"""All servers that apply an entry agree on its verdict: which of its commands are skipped (rule S9)."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from balsadb.sim.failures import SafetyViolation
 
 
 class EqualVerdicts:
-    """Remembers what the first server that has completed each entry has skipped."""
+    """Records the commands skipped by the first server that completed each entry."""
 
     def __init__(self) -> None:
         self._first: dict[Index, tuple[int, ...]] = {}
 
     def completed(self, index: Index, skips: tuple[int, ...]) -> None:
-        """Look at an entry that a server has applied, and of which it may tell clients now."""
+        """Check an entry that a server has applied and may now reveal to clients."""
         first = self._first.setdefault(index, skips)
         if first != skips:
             what = f"entry {index} was applied without {list(first)}, and then without {list(skips)}"

@@ -1,13 +1,13 @@
-"""Does the order in which the servers applied the writes explain every answer?
+"""Checks whether the log order of the writes is a linearization, which avoids a search.
 
-A search for *some* order of all operations may have to try very many, above all when the outcome of many is
-unknown. The servers have already chosen one: their log. So it is tried first. That needs no trust: an order
-that respects real time and explains every answer proves that the history is linearizable, wherever it came
-from, and one that does not proves nothing, so that the search has to judge (see `linearizability`).
+Searching for *some* valid order can be very slow, especially with many operations of unknown outcome. The
+servers have already chosen an order, their log, so it is tried first. This does not trust the servers: any
+order that respects real time and explains every reply proves linearizability. If the log order fails, that
+proves nothing, and the search in `linearizability` decides.
 
-The log orders the writes. Reads are not in it. Each is put at the first place where it sees what it was
-answered and no order in time is broken, by the time of their calls; a later place would only leave less room
-to the reads after it, so when this fails no other choice helps.
+Reads are not in the log. In order of call time, each is placed at the earliest position where it sees its
+result and respects real time. A later position would only constrain the following reads more, so if this
+greedy placement fails, every other one does.
 """
 
 from __future__ import annotations
@@ -25,26 +25,28 @@ from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
 
 Effect: TypeAlias = tuple[bytes, bytes]
-"""Key and argument of a write that was done; no two writes of a history share both."""
+"""The key and argument of an applied write, which identify it within a history."""
 
 
 _COUNTS = {EXEC: 1, ONCE_EXEC: 4}
-"""Where the header of a transaction says how many commands follow."""
+"""The position of the command count in each kind of transaction header."""
 
 
 class AppliedOrder:
-    """What the first server that applied each entry did, in the order of the log."""
+    """The writes in log order, as the first server to apply each entry executed them."""
 
     def __init__(self) -> None:
         self._applied: dict[Index, tuple[bytes, list[int], Outcome]] = {}
 
     def applied(self, index: Index, payload: bytes, slots: list[int], outcome: Outcome) -> None:
-        """Note what became of an entry whose replies have reads before the commands at `slots`."""
+        """Record an entry's outcome. Its replies include those of reads placed before the commands at
+        `slots`.
+        """
         if index not in self._applied and outcome.ran:
             self._applied[index] = payload, slots, outcome
 
     def effects(self) -> Iterable[Effect]:
-        """Return all writes in the order in which they were done, with the later copies of some."""
+        """Yield all applied writes in log order, including the duplicates that retries cause."""
         for _, (payload, slots, outcome) in sorted(self._applied.items()):
             yield from _effects(payload, slots, outcome)
 
@@ -69,10 +71,10 @@ def _effects(payload: bytes, slots: list[int], outcome: Outcome) -> Iterable[Eff
 
 
 def explains(operations: Sequence[Operation], order: Iterable[Effect]) -> bool:
-    """Tell whether the operations on one key, in the order of their calls, can have happened in this order.
+    """Return whether `order` is a linearization of one key's operations, which are sorted by call time.
 
-    Writes that are no operation's are passed over, and so is each but the first of several copies. False
-    tells only that this order is not one: another may be.
+    Writes that belong to no operation are ignored, as are duplicates after the first. False only rules out
+    this order: another one may be valid.
     """
     writes = _writes(operations, order)
     if writes is None:
@@ -91,7 +93,7 @@ def explains(operations: Sequence[Operation], order: Iterable[Effect]) -> bool:
 
 
 def _writes(operations: Sequence[Operation], order: Iterable[Effect]) -> list[Operation] | None:
-    """Return the writes that were done, in order; None when one that was answered is not among them."""
+    """Return the applied writes in order, or None if an acknowledged write is missing from them."""
     waiting = {(op.key, op.argument): op for op in operations if op.action is not Action.GET}
     if len(waiting) != sum(1 for op in operations if op.action is not Action.GET):
         return None
@@ -102,17 +104,17 @@ def _writes(operations: Sequence[Operation], order: Iterable[Effect]) -> list[Op
 def _place(
     reads: Sequence[Operation], states: list[bytes | None], called: list[float], returned: list[float]
 ) -> bool:
-    """Find a place for each read. `called[n]` is the latest call of the first n + 1 writes."""
+    """Return whether every read fits between the writes. `called[n]` is the latest call of writes 0 to n."""
     seen_at: dict[object, list[int]] = defaultdict(list)
     for place, state in enumerate(states):
         seen_at[state].append(place)
-    earliest = [*accumulate(reversed(returned), min)][::-1]  # return of a write or one after it
+    earliest = [*accumulate(reversed(returned), min)][::-1]  # minimum return time from each write on
     ended = sorted(range(len(reads)), key=lambda number: _returned(reads[number]))
     places: list[int] = []
     before = least = 0
     for read in reads:
         while before < len(ended) and _returned(reads[ended[before]]) < read.called:
-            least = max(least, places[ended[before]])  # it returned before this one was called
+            least = max(least, places[ended[before]])  # that read returned before this one was called
             before += 1
         least_here = max(least, bisect_left(earliest, read.called))
         fitting = seen_at.get(read.result, [])

@@ -1,4 +1,4 @@
-"""Random calls of every command of the table, for the simulator and for `tests/fuzz/commands/`."""
+"""Generates random calls of all commands, for the simulator and for `tests/fuzz/commands/`."""
 
 from balsadb.sim.commands.generator import CALLABLE, CommandGenerator, is_repeatable
 

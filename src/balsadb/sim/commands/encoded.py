@@ -1,4 +1,4 @@
-"""Strings that commands read as a format of their own, HyperLogLogs and DUMP payloads, sound or damaged."""
+"""Generates valid and corrupt strings in the formats that commands parse: HyperLogLogs and DUMP payloads."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ def draw_hyperloglog(rng: random.Random) -> bytes:
 
 
 def damaged_payload(payload: bytes, rng: random.Random) -> bytes:
-    """Return a DUMP payload with other bytes under a checksum that fits them."""
+    """Return a corrupted DUMP payload with a valid checksum."""
     return seal(damaged(unseal(payload), rng), VERSION_WITH_DEADLINES)
 
 
 @cache
 def first_payloads() -> tuple[bytes, ...]:
-    """Return DUMP payloads to begin with; replies bring others."""
+    """Return the initial pool of DUMP payloads. Replies to DUMP add more during a run."""
     names = [b"m%d" % number for number in range(5)]
     contents: list[Content] = [
         b"12",

@@ -1,7 +1,7 @@
-"""Draws calls from the command table, so that a new command is covered without being listed here.
+"""Generates random calls from the command table, so a new command is covered without being listed here.
 
-Its syntax gives the words, its key specifications say which of them are keys, and its group says which keys
-are likely to hold its type.
+A command's syntax gives the arguments, its key specifications say which of them are keys, and its group says
+which keys are likely to hold the right type.
 """
 
 from __future__ import annotations
@@ -42,28 +42,28 @@ def _forms(command: Command) -> list[Form]:
 
 
 CALLABLE: Final = tuple(form for command in COMMANDS.values() if command.handler for form in _forms(command))
-"""All that a state machine runs."""
+"""All commands and subcommands that the state machine executes."""
 _TYPED: Final = tuple(
     sorted(
         {form.command.group for form in CALLABLE if b"denyoom" in form.command.flags}
         - {b"generic", b"scripting"}
     )
 )
-"""Groups that have keys of their own."""
+"""The command groups that have a data type, and so get keys of their own."""
 _SWEEPING: Final = 0.1
-"""Weight of a command such as FLUSHALL, beside 1 for others."""
+"""Sampling weight of a destructive command such as FLUSHALL. The default weight is 1."""
 _ADDING: Final = 3.0
-"""Weight of a command that adds data or runs a script."""
+"""Sampling weight of a command that adds data or runs a script."""
 _DECODING: Final = 8.0
-"""Weight of one that reads or makes a DUMP payload."""
+"""Sampling weight of a command that reads or produces a DUMP payload."""
 _DEALT: Final = 0.3
-"""Share of the calls that take all commands in turn, so that rare ones come soon."""
+"""Share of calls dealt from a shuffled deck of all commands, so that rare commands come up early."""
 _MISFITS: Final = 0.08
-"""Probability of a key of another group, and that of a call whose words are out of order."""
+"""Probability of picking a key from a random group, and also of mutating a call's arguments."""
 
 
 def is_repeatable(argv: Sequence[bytes]) -> bool:
-    """Tell whether all nodes give a read between entries the same reply: some scan or draw by themselves."""
+    """Return whether all nodes give the same reply to this read. Scans and random picks may differ."""
     command = lookup(argv[0])
     return command is None or not (command.unlogged or b"RAND" in command.name)
 
@@ -82,10 +82,12 @@ def _weight(form: Form) -> float:
 
 
 class CommandGenerator:
-    """Draws calls. Each generator favours a few groups, so that their commands meet on the same keys."""
+    """Generates random calls. Each instance favours a few groups, so that commands often hit the
+    same keys.
+    """
 
     def __init__(self, rng: random.Random, databases: tuple[int, ...], *, confined: bool = False) -> None:
-        """With `confined` calls touch nothing but keys of these databases, and are small and quick."""
+        """With `confined`, calls are small and fast, and touch only keys in these databases."""
         self._rng = rng
         self._confined = confined
         self._widths = (1, 1, 1, 1, 2, 2, 3, 10, *((70,) if confined else (70, 300)))
@@ -96,7 +98,7 @@ class CommandGenerator:
         self._weights = [_weight(form) * (8 if form.command.group in favoured else 1) for form in self._forms]
         self._deck: list[Form] = []
         self._recent = self._key(favoured[0])
-        """The key that was drawn last."""
+        """The most recently chosen key."""
         self._sessions: list[bytes] = []
         self._sequence = 0
         self._libraries: list[bytes] = []
@@ -106,7 +108,7 @@ class CommandGenerator:
 
     @property
     def keys(self) -> list[bytes]:
-        """All keys that calls name on purpose."""
+        """All keys that well-formed calls use."""
         return [b"%b%d" % (group, number) for group in _TYPED for number in (1, 2)]
 
     def _key(self, group: bytes) -> bytes:
@@ -139,12 +141,14 @@ class CommandGenerator:
         return argv if self._confined or rng.random() >= _MISFITS else self._disordered(argv)
 
     def remedies(self) -> list[list[bytes]]:
-        """Return calls that make what refused ones have lacked, each once."""
+        """Return and clear the calls that create what failed calls were missing, such as a consumer group."""
         remedies, self._remedies = self._remedies, []
         return remedies
 
     def call_of(self, form: Form, width: int = 0) -> list[bytes]:
-        """Return a call that follows a syntax. What may be repeated stands `width` times, if given."""
+        """Return a call that follows a command's syntax. Repeatable arguments occur `width` times,
+        if given.
+        """
         rng, command = self._rng, form.command
         width = width or rng.choice(self._widths if b"denyoom" in command.flags else self._widths[:-2])
         words = draw_words(form.syntax, rng, width)
@@ -184,7 +188,7 @@ class CommandGenerator:
         return None
 
     def _disordered(self, argv: list[bytes]) -> list[bytes]:
-        """Return a call with a word less, one more, another one, or one in lower case."""
+        """Mutate a call: truncate it, or drop, append, replace or lower-case one argument."""
         rng = self._rng
         at = rng.randrange(len(argv))
         word = rng.choice((rng.choice(EDGES), rng.choice(argv), argv[at].lower()))
@@ -194,7 +198,7 @@ class CommandGenerator:
         return changed or argv
 
     def wide(self, group: bytes, keys: Sequence[bytes]) -> list[bytes]:
-        """Return a call that names all of these keys, which hold the type of a group."""
+        """Return a multi-key call on all of `keys`, which hold the data type of `group`."""
         many = [form for form in self._forms if b"key ...]" in form.syntax]
         groups = (group, b"generic", *((b"bitmap",) if group == b"string" else ()))
         form = self._rng.choice([form for form in many if form.command.group in groups])
@@ -204,7 +208,7 @@ class CommandGenerator:
         return argv
 
     def blocking(self) -> list[bytes]:
-        """Return a call that may wait, if possible for the key that was drawn last."""
+        """Return a blocking command, on the most recently chosen key if its type allows."""
         rng, key = self._rng, self._recent
         forms = [form for form in self._forms if form.command.waits]
         fitting = [form for form in forms if key.startswith(form.command.group)]
@@ -214,10 +218,10 @@ class CommandGenerator:
             argv[place] = key if fitting else argv[place]
         return argv
 
-    # ------------------------------------------------------- calls around calls
+    # ------------------------------------------------------------ wrapped calls
 
     def in_script(self, argv: list[bytes], name: bytes = b"EVAL") -> list[bytes]:
-        """Return a call of a scripting command, whose script runs a call."""
+        """Wrap a call in a script, run by the scripting command `name`."""
         rng, inner = self._rng, COMMANDS.get(argv[0])
         keys = (
             [argv[place] for place in key_places(inner.specs, argv)] if inner and rng.random() < 0.8 else []
@@ -234,18 +238,20 @@ class CommandGenerator:
         return [b"EVAL", scripts.draw_stress(rng), b"0", rng.choice(EDGES), self.values.element()]
 
     def once(self, argv: list[bytes]) -> list[bytes]:
-        """Return a call in a session, or the call that opens one."""
+        """Wrap a call in ONCE, or return SESSION OPEN if there is no session yet."""
         if not self._sessions:
             return [b"SESSION", b"OPEN", b"a", b"3600000"]
         return [ONCE, *self._numbers(), *argv]
 
     def _numbers(self) -> list[bytes]:
-        """Return session, sequence number and acknowledgement. Some numbers come twice."""
+        """Return the session id, sequence number and acknowledgement for ONCE. Some sequence
+        numbers repeat.
+        """
         self._sequence += self._rng.random() < 0.9
         return [self._sessions[-1], b"%d" % self._sequence, b"%d" % max(1, self._sequence - 8)]
 
     def transaction(self) -> list[list[bytes]]:
-        """Return a transaction as the log has it. Some watch a key, and some are in a session."""
+        """Return a transaction in its log form. Some watch a key, and some run in a session."""
         rng = self._rng
         calls = [self.call() for _ in range(rng.choice((1, 1, 2, 5)))]
         calls = [self.in_script(argv) if rng.random() < 0.15 else argv for argv in calls]
@@ -256,7 +262,7 @@ class CommandGenerator:
     # ------------------------------------------------------------------- replies
 
     def learn(self, argv: Sequence[bytes], reply: Reply) -> None:
-        """Keep what a reply has brought that later calls can name."""
+        """Remember values from a reply that later calls can use: payloads, stream ids, session ids."""
         match argv[:2], reply:
             case _, ErrorReply():
                 self._remedy(argv, reply)
@@ -272,7 +278,7 @@ class CommandGenerator:
                 self._digest_index = b"%d" % index
 
     def _remedy(self, argv: Sequence[bytes], refusal: ErrorReply) -> None:
-        """Note how to make what a call has lacked, so that later ones get further."""
+        """Queue a call that creates what a failed call was missing, so that later calls get further."""
         command, text = COMMANDS.get(argv[0]), refusal.text
         keys = [argv[place] for place in key_places(command.specs, argv)] if command else []
         if refusal == SESSION_EXPIRED:

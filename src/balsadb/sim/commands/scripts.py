@@ -1,4 +1,4 @@
-"""Lua for the generator: scripts around a command, and scripts that stress the runtime and its library."""
+"""Lua scripts for the command generator: wrappers around a command, and stress tests of the runtime."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ AROUND: Final = (
     b"redis.call(unpack(ARGV)) return {redis.pcall(unpack(ARGV)), os.clock() * 5000000}",
     b"redis.pcall(unpack(ARGV)) error('behind the command')",
 )
-"""Each runs the command that ARGV holds. One returns its step count, on which nodes must agree."""
+"""Scripts that run the command in ARGV. One returns its step count, on which all nodes must agree."""
 LIBRARIES: Final = tuple(
     b"#!lua name=%b\n" % name
     + b"local function run(keys, args) return redis.call(unpack(args)) end\n"
@@ -24,7 +24,7 @@ LIBRARIES: Final = tuple(
     for name, flags in ((b"writes", b""), (b"reads", b"'no-writes'"))
 )
 FUNCTIONS: Final = (b"writes", b"reads")
-"""Names of those libraries, and of the one function of each."""
+"""The names of the LIBRARIES. Each library has one function of the same name."""
 
 _RECURSIONS: Final = (
     "1 + f(n - 1)",
@@ -38,7 +38,7 @@ _RECURSIONS: Final = (
     "(string.gsub('x', '.', function() return f(n - 1) end))",
     "table.sort({1, 2}, function() if n > 0 then local m = n - 1 n = 0 f(m) end end)",
 )
-"""Ways in which `f(n)` calls `f(n - 1)`."""
+"""Expressions through which `f(n)` recurses into `f(n - 1)`."""
 _NESTINGS: Final = (
     "local t = setmetatable({}, {__call = function(self, n) return n > 0 and 1 + self(n - 1) or 0 end}) "
     "return t(DEPTH)",
@@ -76,17 +76,17 @@ _LIBRARY: Final = sorted(
         if callable(value) and isinstance(field, bytes)
     ]
 )
-"""Every function that a script finds."""
+"""The names of all library functions that a script can call."""
 
 
 def spelled_out(name: bytes, count: int) -> bytes:
-    """Return a script that names a command and its `count` arguments in ARGV, as programs write it."""
+    """Return a script that calls a command by name with `count` elements of ARGV, as applications do."""
     arguments = b"".join([b", ARGV[%d]" % place for place in range(2, count + 2)])
     return b"return redis.call('%b'%b)" % (name, arguments)
 
 
 def draw_stress(rng: random.Random) -> bytes:
-    """Return a script that nests deeply, or calls functions of the library with any arguments."""
+    """Return a script that nests deeply, or that calls library functions with arbitrary arguments."""
     dice = rng.random()
     if dice < 0.6:
         return f"return {{{', '.join(_library_call(rng) for _ in range(4))}}}".encode()

@@ -1,11 +1,11 @@
-"""Reads the syntax of a command as the table has it, and draws sequences of words that follow it.
+"""Parses a command's syntax from the command table, and generates random token sequences that match it.
 
-NX            a keyword: itself
-seconds       a placeholder, for which the caller puts a value
-[a b]         may be left out
-[a b ...]     may stand several times
-A x | B y z   one of them, each with the placeholders behind it
-A | B x       one of them, then x; but in `[A | B x]` x belongs to B
+NX            a keyword, used literally
+seconds       a placeholder, which the caller replaces with a value
+[a b]         optional
+[a b ...]     repeatable
+A x | B y z   one alternative, each with the placeholders that follow it
+A | B x       one of A and B, then x; but in `[A | B x]`, x belongs to B
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from functools import cache
 from typing import Final, TypeAlias
 
 _UNITS: Final = "M | KM | FT | MI"
-"""A choice that stands inside of other choices, without brackets. It is read as the placeholder `unit`."""
+"""An alternative that is nested in others without brackets. It is parsed as the placeholder `unit`."""
 
 
 @dataclass(frozen=True)
@@ -35,12 +35,14 @@ _Part: TypeAlias = str | _Optional | _Choice
 
 
 def is_placeholder(word: object) -> bool:
-    """Tell whether a word of a syntax stands for a value."""
+    """Return whether a syntax token is a placeholder for a value."""
     return isinstance(word, str) and word[0].islower()
 
 
 def draw_words(syntax: bytes, rng: random.Random, width: int) -> list[str]:
-    """Return keywords and placeholders. What may be repeated stands `width` times, so that lists match."""
+    """Return keywords and placeholders. Every repeatable part occurs `width` times, so parallel
+    lists match.
+    """
     return _draw(_parse(syntax), rng, width)
 
 
@@ -67,7 +69,7 @@ def _parse(syntax: bytes) -> tuple[_Part, ...]:
 
 
 def _nested(tokens: list[str]) -> list[_Part]:
-    """Take tokens from the end of a list, up to the bracket that closes."""
+    """Parse tokens, popped from the end of a reversed list, up to the closing bracket."""
     parts: list[_Part] = []
     while tokens and (token := tokens.pop()) != "]":
         if token == "[":
@@ -83,7 +85,7 @@ def _with_choices(parts: list[_Part], bracketed: bool) -> tuple[_Part, ...]:
     if "|" not in parts:
         return tuple(parts)
     bar = parts.index("|")
-    if isinstance(parts[bar + 1], _Optional):  # `A x | [B] C`: the bar divides all of it
+    if isinstance(parts[bar + 1], _Optional):  # `A x | [B] C`: the bar splits the whole sequence
         return (_Choice((tuple(parts[:bar]), _with_choices(parts[bar + 1 :], False))),)
     start = bar - 1
     if not is_placeholder(parts[bar + 1]) and str(parts[bar + 1]).isalpha():

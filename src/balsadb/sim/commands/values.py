@@ -1,6 +1,6 @@
-"""What stands for a placeholder in the syntax of a command: mostly something that fits, or else an edge case.
+"""Random values for the placeholders in a command's syntax: mostly valid ones, sometimes edge cases.
 
-A placeholder with a name that is not known here gets a small number or an element.
+A placeholder with an unknown name gets a small number or an element.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ EDGES: Final = (
     *b"0-0 0-* 1- -1-1 (0-0 18446744073709551615-18446744073709551615 18446744073709551615-*".split(),
     *(b"", b" 1", b"\x00", b"\xff", b"\xff\xff\x00", b"\r\n", b"9" * 400, b"9" * 5_000, b"0." + b"3" * 400),
 )
-"""Words at which parsers and arithmetic fail."""
+"""Arguments that tend to break parsers and arithmetic."""
 _SMALL: Final = b"0 1 1 2 3 10 70 500"
 _INDEX: Final = b"0 0 1 2 40 100 -1 -1 -2 -70"
 _SCORE: Final = b"0 1 2 3 -1.5 10 100 1e10 inf -inf"
@@ -59,13 +59,13 @@ _STREAM_IDS: Final = frozenset(["id", "start", "end", "last-id", "lastid", "max-
 _ELEMENTS: Final = ("value", "element", "member", "member1", "member2", "field", "pivot", "message", "arg")
 _DATABASES: Final = frozenset(["db", "destination-db", "index1", "index2"])
 _LARGE: Final = (100, 3_000, 9_000, 70_000, 300_000)
-"""Lengths of large elements: from part of a page to many."""
+"""Sizes of large elements, from a fraction of a page to many pages."""
 _KEPT: Final = 16
 _PAYLOAD_BYTES_MAX: Final = 20_000
 
 
 class Values:
-    """Draws values, some of which earlier replies have brought."""
+    """Generates argument values, some of them taken from earlier replies."""
 
     def __init__(self, rng: random.Random, databases: tuple[int, ...], bytes_max: int) -> None:
         self._rng = rng
@@ -74,17 +74,17 @@ class Values:
         self._bytes_max = bytes_max
         self._edges = rng.choice((0.01, 0.05, 0.15))
         self.now_ms = 0
-        """Log time, around which deadlines are drawn."""
+        """The current log time, around which expiry times are chosen."""
         self.stream_ids = deque([b"1-1"], _KEPT)
         self._payloads = deque(first_payloads(), _KEPT)
 
     def keep_payload(self, payload: bytes) -> None:
-        """Let a payload that DUMP has returned be drawn."""
+        """Add a payload that DUMP returned to the pool of values."""
         if len(payload) <= min(self._bytes_max, _PAYLOAD_BYTES_MAX):
             self._payloads.append(payload)
 
     def draw(self, name: str, group: bytes, keywords: bytes, width: int) -> bytes:
-        """Return a value for a command of a group. `keywords` are its name and its other fixed words."""
+        """Return a value for the placeholder `name`. `keywords` has the command's name and its keywords."""
         rng = self._rng
         if name in _DATABASES:
             return b"%d" % rng.choice(self._databases)
@@ -117,11 +117,13 @@ class Values:
         return self.element(width) if name in _ELEMENTS or rng.random() < 0.3 else rng.choice(_SMALL.split())
 
     def hyperloglog(self) -> bytes:
-        """Return a string that poses as a HyperLogLog."""
+        """Return a string in the HyperLogLog format, possibly corrupt."""
         return draw_hyperloglog(self._rng)
 
     def element(self, width: int = 1) -> bytes:
-        """Return one of `width` elements of a call: alone it is likely to be one that was drawn before."""
+        """Return one of a call's `width` elements. The smaller `width` is, the likelier it repeats an earlier
+        one.
+        """
         rng = self._rng
         dice, number = rng.random(), rng.randrange(rng.choice((4, 8 * width)))
         if dice * width < 0.1 and self._large:

@@ -1,7 +1,7 @@
-"""Simulated TCP: connections that carry bytes in order, late, and in other pieces than they were written.
+"""Simulated TCP: connections deliver bytes in order, but delayed and without preserving write boundaries.
 
-What a broken link swallows is sent again until it comes through. A process that ends closes its connections.
-A machine that loses power says nothing: the other end learns of it when it sends something, or by a probe.
+Data lost on a broken link is retransmitted until it gets through. A process that exits closes its
+connections. A machine that loses power sends nothing: its peer finds out on the next send or keepalive probe.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from balsadb.wire.frame import FrameDecoder
 from balsadb.wire.transfer import Installed, Transfer
 
 AGAIN_US = 200_000
-"""Time after which what was lost is sent again."""
+"""The retransmission timeout."""
 DIAL_SECONDS = 1.0
-"""The same for the first packet of a connection; twice as long each time."""
+"""The initial retransmission timeout while connecting. It doubles on each attempt."""
 DIAL_SECONDS_MAX = 4.0
 UNSENT_BYTES_MAX = 2_000
-"""A writer that waits for room does so from here on."""
+"""High-water mark of the write buffer, above which the protocol is told to pause writing."""
 
 
 class Host(Protocol):
-    """What runs at one end: an event loop, or what has the same call."""
+    """Runs the callbacks of one end of a connection: an event loop, or anything else with `call_soon`."""
 
     def call_soon(self, callback: Callable[..., object], *args: Any) -> object:
-        """Call back in a moment, if the process still lives."""
+        """Schedule a callback, which runs only if the process is still alive."""
         ...
 
 
@@ -51,17 +51,17 @@ class End(asyncio.Transport):
         self._connections = connections
         self._unsent: list[bytes] = []
         self._full = False
-        """True while the writer is told to wait."""
+        """True while the protocol has been told to pause writing."""
         self._carrying = False
         self._reading = True
         self._closing = False
         self._lost = False
-        """True when its protocol knows of the end, or will never hear of anything."""
+        """True once `connection_lost` has been scheduled, or the machine has lost power."""
 
     # ------------------------------------------------------------ asyncio's transport
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Send bytes."""
+        """Buffer bytes for sending."""
         if self._closing:
             return
         self._unsent.append(bytes(data))
@@ -71,49 +71,49 @@ class End(asyncio.Transport):
         self._carry_later(self._connections.draw_delay())
 
     def get_write_buffer_size(self) -> int:
-        """Return how much is not sent yet."""
+        """Return the number of bytes not yet sent."""
         return sum(map(len, self._unsent))
 
     def pause_reading(self) -> None:
-        """Let what comes wait at the other end."""
+        """Stop receiving, so that data queues up at the sender."""
         self._reading = False
 
     def resume_reading(self) -> None:
-        """Take it again."""
+        """Resume receiving."""
         self._reading = True
 
     def is_closing(self) -> bool:
-        """Tell whether nothing can be sent any more."""
+        """Return whether the connection is closing or closed."""
         return self._closing
 
     def close(self) -> None:
-        """Send what was written, and end."""
+        """Close the connection after sending the buffered data."""
         if not self._closing:
             self._closing = True
             self._carry_later(self._connections.draw_delay())
             self._lose()
 
     def abort(self) -> None:
-        """End at once."""
+        """Close the connection and discard the buffered data."""
         self._unsent.clear()
         self.close()
 
-    # ------------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def vanish(self) -> None:
-        """Be gone without a word, as when the machine loses power."""
+        """Disappear without notifying the peer, as on a power loss."""
         self._unsent.clear()
         self._closing = self._lost = True
         self._connections.scheduler.after(PROBE_SECONDS * 1_000_000, self.other._probe)
 
     def _probe(self) -> None:
-        """Ask whether the other end is there, as the kernel does on a silent connection."""
+        """Send a TCP keepalive probe, which discovers that the peer has vanished."""
         if not self._closing:
             self._closing = True
             self._carry_later(0)
 
     def reset(self) -> None:
-        """End because the other end is gone, or the network in between."""
+        """Drop the connection because the peer is gone or the network has broken it."""
         self._unsent.clear()
         self._closing = True
         self._lose()
@@ -130,7 +130,7 @@ class End(asyncio.Transport):
             self._connections.scheduler.after(delay_us, self._carry)
 
     def _carry(self) -> None:
-        """Bring all that was written to the other end, if the link lets it through."""
+        """Deliver the buffered data to the peer, or retry later if the link is down."""
         self._carrying = False
         other = self.other
         if not (self._unsent or self._closing):
@@ -149,10 +149,10 @@ class End(asyncio.Transport):
         if data:
             other.host.call_soon(other.take, data)
         if self._closing:
-            other.host.call_soon(other.reset)  # behind what was written before
+            other.host.call_soon(other.reset)  # after the data has been delivered
 
     def take(self, data: bytes) -> None:
-        """Give the protocol what has come, unless it has ended the connection meanwhile."""
+        """Pass received data to the protocol, unless it has closed the connection meanwhile."""
         if not self._closing:
             self.protocol.data_received(data)
 
@@ -168,11 +168,11 @@ class Connections:
 
     @property
     def network(self) -> Network:
-        """What carries the packets."""
+        """The simulated network under the connections."""
         return self._world.network
 
     def draw_delay(self) -> int:
-        """Return how long bytes are on their way."""
+        """Return a random one-way delay in microseconds."""
         return self.network.draw_delay(self._rng)
 
     def connect(
@@ -180,7 +180,7 @@ class Connections:
         here: tuple[NodeId, Host, asyncio.Protocol],
         there: tuple[NodeId, Host, asyncio.Protocol],
     ) -> End:
-        """Connect two protocols, each at a node and run by a host; returns the near end."""
+        """Connect two protocols, each given with its node and host. Return the end at `here`."""
         near, far = End(self, *here), End(self, *there)
         near.other, far.other = far, near
         for end in (far, near):
@@ -221,12 +221,12 @@ class Connections:
             writer.close()
 
     def reset(self, a: NodeId, b: NodeId) -> None:
-        """Break what there is between two nodes."""
+        """Reset all connections between two nodes."""
         for end in [end for end in self._ends if (end.node, end.other.node) in ((a, b), (b, a))]:
             end.reset()
 
     def ended(self, host: Host, *, silently: bool) -> None:
-        """End all connections of a process."""
+        """Close all connections of a process. With `silently`, the peers are not notified."""
         for end in [end for end in self._ends if end.host is host]:
             self.forget(end)
             if silently:
@@ -235,7 +235,7 @@ class Connections:
                 end.close()
 
     def forget(self, end: End) -> None:
-        """Note the end of one."""
+        """Stop tracking a closed end."""
         self._ends.pop(end, None)
 
 
@@ -249,26 +249,26 @@ class _WatchedInbox(Inbox):
 
 
 class Door(asyncio.Protocol):
-    """Brings what another server sends to the receiver of states, as `server.peers.connections` does it."""
+    """Passes an incoming snapshot transfer to the snapshot receiver, as `server.peers.connections` does."""
 
     def __init__(self, receiver: SnapshotReceiver, acknowledges: Callable[[Index], None]) -> None:
-        """`acknowledges` is told of which index this server says that it has the state."""
+        """`acknowledges` is called with the index of each snapshot that this server reports as installed."""
         self._receiver = receiver
         self._acknowledges = acknowledges
         self._decoder = FrameDecoder()
         self._decoder.expect_transfer()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin."""
+        """Create the inbox for this transfer."""
         assert isinstance(transport, asyncio.Transport)
         self._inbox = _WatchedInbox(self._receiver, transport)
         self._inbox.acknowledges = self._acknowledges
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes."""
+        """Decode frames and pass them to the inbox."""
         for frame in self._decoder.feed(data):
             self._inbox.feed(cast(Transfer, frame))
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Note the end."""
+        """Tell the inbox that the connection is gone."""
         self._inbox.lost()

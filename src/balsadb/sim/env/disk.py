@@ -1,14 +1,13 @@
-"""A simulated disk behind `Files`, which keeps exactly what was synced and nothing else for sure.
+"""A simulated disk that implements `Files` and guarantees only what has been synced.
 
-Every file has two contents: what the kernel shows to a running process, and what a power loss would leave.
-Writes change the first in whole and mark sectors as dirty; `sync` makes them part of the second. At a power
-loss each dirty sector either made it to the disk or not. Names are treated alike: a created, renamed or
-removed name is in doubt until its directory was synced, except that later changes never overtake earlier
-ones, as in a journal.
+Every file has two versions: the page cache that a running process sees, and what a power loss would leave. A
+write changes the first and marks its sectors dirty, and `sync` copies those to the second. On a power loss,
+each dirty sector may or may not have reached the disk. Likewise, creating, renaming or removing a file is not
+durable until its directory is synced, but these changes persist in order, as with a journal.
 
-Faults: any operation can be the last one of the process, fail, or find the disk full; bits can flip at any
-time. A failed sync is as mean as the real one: the kernel forgets that the sectors were dirty, so that a
-later sync succeeds without writing them.
+Faults: the process can die at any operation, and any operation can fail or find the disk full. Bits can flip
+at any time. A failed sync behaves like the real one: the kernel marks the sectors clean, so a later sync
+succeeds without writing them.
 """
 
 from __future__ import annotations
@@ -21,15 +20,16 @@ from typing import TypeAlias
 from balsadb.errors import StorageError, UsageError
 
 SECTOR_BYTES = 512
-"""What a disk writes whole or not at all."""
+"""The unit that a disk writes atomically."""
 
 
 class Interrupted(BaseException):
-    """The process ended in the middle of a file operation. Not an `Exception`, because no handler survives a
-    kill."""
+    """The process was killed during a file operation. Not an `Exception`, because no handler may catch a
+    kill.
+    """
 
     def __init__(self, share: float | None = None) -> None:
-        """Say which share of a write was made; it is drawn when None."""
+        """`share` is the fraction of a write that was completed, or None for a random one."""
         super().__init__(share)
         self.share = share
 
@@ -41,11 +41,11 @@ class _Inode:
 
     def __init__(self) -> None:
         self.data = bytearray()
-        """What a running process sees."""
+        """The contents as a running process sees them (the page cache)."""
         self.durable = bytearray()
-        """What survives a power loss."""
+        """The contents that survive a power loss."""
         self.dirty: set[int] = set()
-        """Numbers of the sectors in which the two may differ."""
+        """The sectors in which `data` and `durable` may differ."""
 
     def write(self, data: bytes, offset: int) -> None:
         end = offset + len(data)
@@ -55,7 +55,7 @@ class _Inode:
         self.dirty.update(range(offset // SECTOR_BYTES, -(-end // SECTOR_BYTES)))
 
     def flush(self, sectors: Sequence[int]) -> None:
-        """Bring some of the dirty sectors to the disk."""
+        """Make these sectors durable."""
         for sector in sectors:
             start, end = sector * SECTOR_BYTES, min((sector + 1) * SECTOR_BYTES, len(self.data))
             if end > len(self.durable):
@@ -64,7 +64,7 @@ class _Inode:
 
 
 _Change: TypeAlias = list[tuple[str, _Inode | None]]
-"""Names and what they stand for from then on; None when they are gone."""
+"""An atomic directory change: paths with their new inodes, or None for a removed path."""
 
 
 class Disk:
@@ -72,30 +72,30 @@ class Disk:
 
     def __init__(self, rng: random.Random) -> None:
         self.full = False
-        """True while nothing new fits on the disk."""
+        """True while the disk is full."""
         self.failing = 0.0
         """Probability that a write or sync fails."""
         self.operations = 0
-        """Changes and syncs so far; each is a point at which a process can end."""
+        """The number of changes and syncs so far. Each is a point at which the process can be killed."""
         self.note: Callable[[str], None] | None = None
-        """Told about every operation, for the trace."""
+        """Called with a description of every operation, for the trace."""
         self.before: Callable[[str, str], None] | None = None
         """Called with kind and path before every operation; it may raise `Interrupted`."""
         self._rng = rng
         self._names: dict[str, _Inode] = {}
         self._durable_names: dict[str, _Inode] = {}
         self._journal: list[_Change] = []
-        """Changes of names that are not synced, oldest first; a rename is one change of two names."""
+        """Directory changes that are not synced yet, oldest first. A rename is one change of two paths."""
         self._directories: set[str] = set()
         self._locked: set[str] = set()
         self._fuse: int | None = None
         self._open: list[DiskFile] = []
-        """By their descriptors."""
+        """The open files, indexed by descriptor."""
 
     # -------------------------------------------------------------------- faults
 
     def interrupt_after(self, operations: int | None) -> None:
-        """End the process after `operations` more changes or syncs; None takes that back."""
+        """Kill the process after `operations` more changes or syncs. None cancels that."""
         self._fuse = operations
 
     def process_ended(self) -> None:
@@ -105,7 +105,7 @@ class Disk:
         self._fuse = None
 
     def power_loss(self) -> None:
-        """Forget what was not synced, or some of it."""
+        """Lose a random part of what was not synced."""
         rng = self._rng
         for change in self._journal[: rng.randint(0, len(self._journal))]:
             self._settle(change)
@@ -119,12 +119,12 @@ class Disk:
             inode.data = bytearray(inode.durable)
 
     def flip_bit(self) -> str | None:
-        """Turn one bit over in some file; returns where, or None when there is no file."""
+        """Flip one bit in a random file. Return its location, or None if there is no file."""
         files = [(path, inode) for path, inode in sorted(self._names.items()) if inode.data]
         if not files:
             return None
         path, inode = self._rng.choice(files)
-        # Mostly where something was written: a segment is zeros for its greater part.
+        # Prefer the written part, because most of a log segment is preallocated zeros.
         written = len(inode.data.rstrip(b"\0")) or 1
         place = self._rng.randrange(written if self._rng.random() < 0.9 else len(inode.data))
         for content in (inode.data, inode.durable):
@@ -173,7 +173,9 @@ class Disk:
         self._change([(path, None)])
 
     def sync_directory(self, path: str) -> None:
-        """Make names durable; see `Files`. Like a journal it brings everything older along."""
+        """Make a directory's changes durable; see `Files`. As in a journal, all older changes
+        become so too.
+        """
         self.step("sync", path)
         last = max(
             (
@@ -192,16 +194,16 @@ class Disk:
         self._open[descriptor].sync()
 
     def lock(self, path: str) -> DiskLock:
-        """Claim a path; see `Files`."""
+        """Lock a path; see `Files`."""
         if path in self._locked:
             raise UsageError(f"another process uses {os.path.dirname(path)}")
         self._locked.add(path)
         return DiskLock(self._locked, path)
 
-    # ------------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def step(self, what: str, path: str, *, grows: bool = False) -> None:
-        """Count an operation, and let what has to go wrong at it go wrong."""
+        """Count an operation, and inject any fault that is due at it."""
         self.operations += 1
         if self.note is not None:
             self.note(f"{what} {path}")
@@ -256,7 +258,7 @@ class DiskFile:
         self._inode.write(data, offset)
 
     def reserve(self, length: int) -> bool:
-        """Take room; see `File`."""
+        """Preallocate space; see `File`."""
         missing = length - len(self._inode.data)
         self._disk.step("reserve", self._path, grows=missing > 0)
         self._inode.write(bytes(max(0, missing)), len(self._inode.data))
@@ -286,7 +288,7 @@ class DiskFile:
 
     @property
     def descriptor(self) -> int | None:
-        """What the disk's own `sync` takes."""
+        """The file descriptor to pass to `Disk.sync`."""
         if self._number is None:
             self._number = len(self._disk._open)
             self._disk._open.append(self)
@@ -297,12 +299,12 @@ class DiskFile:
 
 
 class DiskLock:
-    """A claim on a path of a simulated disk."""
+    """A lock on a path of a simulated disk."""
 
     def __init__(self, locked: set[str], path: str) -> None:
         self._locked = locked
         self._path = path
 
     def close(self) -> None:
-        """Give the claim up."""
+        """Release the lock."""
         self._locked.discard(self._path)

@@ -1,4 +1,4 @@
-"""Ends code that runs for ever: a turn of a simulated server, or a command in the fuzzer."""
+"""A watchdog for infinite loops, in a turn of a simulated server or in a command of the fuzzer."""
 
 from __future__ import annotations
 
@@ -9,16 +9,18 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 HANG_SECONDS: Final = 10.0
-"""CPU time of this process, so a busy machine is no hang. The longest script takes a fraction of it."""
+"""The timeout, in CPU time so that a busy machine causes no false alarm. The longest script needs
+far less.
+"""
 
 
 class Hang(BaseException):
-    """Raised inside of the code that hangs. No `Exception`, because a node handles those."""
+    """Raised inside the code that hangs. Not an `Exception`, because a node would catch that."""
 
 
 @contextlib.contextmanager
 def ending_hangs(progress: Callable[[], int], seconds: float = HANG_SECONDS) -> Iterator[None]:
-    """Raise Hang when `progress` returns the same number for so long. Only the main thread gets signals."""
+    """Raise Hang if `progress` stays constant for `seconds`. It uses a signal, so only in the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

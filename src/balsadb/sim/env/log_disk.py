@@ -1,4 +1,4 @@
-"""How a simulated process makes its log durable: by a thread, as `server.runtime.disk` does."""
+"""The log writer of a simulated process, which syncs on a worker thread as `server.runtime.disk` does."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ class SimulatedLogDisk:
         self._loop = loop
         self._done = done
         self.flying: WalWrite | None = None
-        """What is on its way to the disk."""
+        """The write in flight, if any."""
 
     def start(self) -> None:
-        """Begin to take writes."""
+        """Do nothing: there is no thread to start."""
 
     def submit(self, write: WalWrite) -> None:
-        """Have a write done."""
+        """Start a write on a simulated thread."""
         assert self.flying is None, "a write is under way"
         self.flying = write
         self._loop.begin(self._sync_us(write), partial(self._wal.execute, write), self._ended)
 
     def let_begin(self) -> None:
-        """Go on at once: a simulated thread needs no lock."""
+        """Return at once: a simulated thread does not wait for the GIL."""
 
     async def stop(self) -> None:
         """Do nothing: simulated processes are killed."""

@@ -1,8 +1,8 @@
 """The event loop and the worker threads of one simulated process.
 
-The drive loop and the writer of checkpoints of a real server run on it: it has the part of asyncio's loop
-that they use, in simulated time. A round of callbacks comes a moment after its input, a thread takes a while
-before it does its work and before the loop hears of it, and timers are late.
+It implements, in simulated time, the part of asyncio's loop that the production driver and checkpoint writer
+use. Everything has random latency: a loop iteration starts a moment after its input arrives, a thread waits
+before it runs a job and before it reports the result, and timers fire late.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from balsadb.sim.env.scheduler import Scheduler, draw_below
 from balsadb.sim.failures import ProcessEnd
 
 ROUND_US_MAX: Final = 200
-"""Time from an input to the round that takes it."""
+"""Maximum delay between an input and the loop iteration that handles it."""
 PREEMPTED: Final = 0.1
-"""Probability that the next round waits as well, though it has something to do."""
+"""Probability that the process is preempted between loop iterations although callbacks are ready."""
 LATE_US_MAX: Final = 500
-"""How late a timer is at most."""
+"""Maximum lateness of a timer."""
 WORK_US_MAX = (300, 5_000, 20_000)
-"""Time until a thread does its work, and until the loop hears of it."""
+"""Upper bounds, one picked at random, for the delay before a thread runs a job or reports its result."""
 
 
 class Handle:
-    """A callback that waits for its round. Unlike that of asyncio it has no context, and catches nothing."""
+    """A scheduled callback. Unlike asyncio's Handle, it has no context and catches no exceptions."""
 
     def __init__(self, callback: Callable[..., object], arguments: tuple[Any, ...]) -> None:
         self.callback = callback
@@ -42,12 +42,12 @@ class Handle:
         self.is_cancelled = False
 
     def cancel(self) -> None:
-        """Let it be passed by."""
+        """Cancel the callback."""
         self.is_cancelled = True
 
 
 class ProcessLoop:
-    """What a process does, and when. `ended` is told when it stops itself, or is killed at its work."""
+    """The event loop of one process. `ended` is called when it exits or is killed in a file operation."""
 
     def __init__(
         self, scheduler: Scheduler, rng: random.Random, ended: Callable[[BaseException | None], None]
@@ -60,17 +60,17 @@ class ProcessLoop:
         self._paused = False
         self._closed = False
         self._jobs: dict[int, tuple[Callable[[], Any], Callable[[Any, Exception | None], None]]] = {}
-        """The work that threads have not done yet, and the callbacks for its end."""
+        """The jobs that threads have not run yet, each with its completion callback."""
         self._jobs_begun = 0
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
     @property
     def for_asyncio(self) -> asyncio.AbstractEventLoop:
-        """This loop, by the type that its users ask for. A subclass of that could not be compiled."""
+        """This loop, cast to asyncio's type. A real subclass could not be compiled by mypyc."""
         return cast(asyncio.AbstractEventLoop, self)
 
     def enter(self, callback: Callable[..., object], *arguments: object) -> None:
-        """Run something as this process."""
+        """Run a callback in the context of this process, with this loop as the running one."""
         outer, outer_loop = (failure.leave, event_log.muted), asyncio._get_running_loop()
         failure.leave, event_log.muted = _leave, True
         asyncio._set_running_loop(self.for_asyncio)
@@ -85,11 +85,13 @@ class ProcessLoop:
             asyncio._set_running_loop(outer_loop)
 
     def pause(self) -> None:
-        """Stand still, threads included, while timers fire and sockets fill."""
+        """Freeze the process and its threads, like SIGSTOP. Timers still come due and sockets still fill."""
         self._paused = True
 
     def resume(self, buffered: Sequence[Callable[[], object]]) -> None:
-        """Go on. What arrived meanwhile may be read before the timers are looked at, or after (rule B3)."""
+        """Resume the process. Buffered input is handled before or after the due timers, at random
+        (rule B3).
+        """
         self._paused = False
         timers, self._ready = self._ready, deque()
         if first := self._rng.random() < 0.5:
@@ -103,11 +105,11 @@ class ProcessLoop:
             self._scheduler.after(self._draw_work_us(), self._work, number)
 
     def kill(self) -> list[Callable[[], Any]]:
-        """End; return what threads had not done, or only in part."""
+        """Kill the process, and return the jobs that its threads had not completed."""
         self._closed = True
         jobs = [job for job, _ in self._jobs.values()]
         self.enter(self._end_tasks)
-        self._jobs = {}  # also what the tasks order in `finally`, which a killed process does not run
+        self._jobs = {}  # also drops jobs from `finally` blocks, which a killed process never runs
         return jobs
 
     # ---------------------------------------------------------------- threads
@@ -115,13 +117,13 @@ class ProcessLoop:
     def begin(
         self, delay_us: int, job: Callable[[], Any], done: Callable[[Any, Exception | None], None]
     ) -> None:
-        """Have something done by a thread after a while; `done` gets its result, or what it raised."""
+        """Run a job on a simulated thread after `delay_us`. `done` receives its result or its exception."""
         self._jobs_begun += 1
         self._jobs[self._jobs_begun] = job, done
         self._scheduler.after(delay_us, self._work, self._jobs_begun)
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        """Have a worker thread call a function."""
+        """Run a function on a simulated worker thread."""
         future = self.create_future()
         self.begin(self._draw_work_us(), partial(func, *args), partial(_settle, future))
         return future
@@ -152,10 +154,12 @@ class ProcessLoop:
     def _task_done(self, task: asyncio.Task[Any]) -> None:
         del self._tasks[task]
         if not task.cancelled() and (error := task.exception()) is not None:
-            raise error  # a server would only log it
+            raise error  # fail the run; a real server would only log it
 
     def _end_tasks(self) -> None:
-        """Leave no coroutine to Python, which would end it at some time, in the middle of another process."""
+        """Close all coroutines now. The garbage collector would do it at an arbitrary time, in another
+        process.
+        """
         for task in self._tasks:
             if not task.done():
                 coroutine = task.get_coro()
@@ -172,17 +176,17 @@ class ProcessLoop:
     # ---------------------------------------------------------------- asyncio's loop
 
     def time(self) -> float:
-        """Return seconds."""
+        """Return the simulated time in seconds."""
         return self._scheduler.now_us / 1e6
 
     def get_debug(self) -> bool:
-        """Return whether asyncio watches what is done."""
+        """Return False: asyncio's debug mode is off."""
         return False
 
     def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back in the next round."""
+        """Schedule a callback for the next loop iteration."""
         handle = Handle(callback, args)
         self._ready.append(handle)
         self._wake()
@@ -203,7 +207,7 @@ class ProcessLoop:
         return self.call_later(when - self.time(), callback, *args, context=context)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Let what a callback raised end the run: a server would only log it."""
+        """Fail the run with a callback's exception, which a real server would only log."""
         raise context["exception"]
 
     def _fire(self, handle: Handle) -> None:
@@ -253,7 +257,7 @@ def _settle(future: asyncio.Future[Any], result: Any, error: Exception | None) -
         future.set_result(result)
     else:
         future.set_exception(error)
-        future.exception()  # so that asyncio does not complain where the process has ended meanwhile
+        future.exception()  # marks it as retrieved, so asyncio does not warn if the process dies first
 
 
 def _leave(status: int) -> NoReturn:

@@ -1,7 +1,7 @@
 """The simulated network between the nodes.
 
-Worse than TCP on purpose: messages are lost, repeated, delayed and reordered one by one, because the core
-promises to survive that, and because dropping and reconnecting does the same to a stream in the end.
+It is deliberately worse than TCP: individual messages are lost, duplicated, delayed and reordered. The Raft
+core must tolerate that, and dropped and reopened connections have the same effect in the end.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from balsadb.sim.faults import FaultPlan
 HEALTHY_US_MAX = 1_000
 """Longest delay on a healthy link."""
 STRAGGLE_US_MAX = 1_000_000
-"""How long a straggling message is held back at most."""
+"""Maximum extra delay of a straggling message."""
 
 
 class Network:
-    """Carries messages between nodes, as badly as the plan says."""
+    """Delivers messages between nodes, with the faults of the plan."""
 
     def __init__(
         self,
@@ -37,9 +37,9 @@ class Network:
         self._cut: set[tuple[NodeId, NodeId]] = set()
         self._clogged: dict[tuple[NodeId, NodeId], list[Message]] = {}
         self.healthy = False
-        """True in the liveness phase: nothing is lost, repeated or held back any more."""
+        """True in the liveness phase, when messages are no longer lost, duplicated or held back."""
         self._arrivals: dict[tuple[NodeId, NodeId], int] = {}
-        """When the newest message on each healthy link arrives."""
+        """The arrival time of the latest message on each healthy link, which keeps the link in order."""
         self.sent = 0
         self.lost = 0
 
@@ -54,7 +54,7 @@ class Network:
         self._cut.difference_update(links)
 
     def heal(self) -> None:
-        """Repair all links, and let clogged ones flow."""
+        """Repair all cut links and unclog all clogged ones."""
         self._cut.clear()
         for link in sorted(self._clogged):
             self.unclog(link)
@@ -64,18 +64,18 @@ class Network:
         self._clogged.setdefault(link, [])
 
     def unclog(self, link: tuple[NodeId, NodeId]) -> None:
-        """Let what was held back through, all at once."""
+        """Deliver all messages that were held back on a link."""
         for message in self._clogged.pop(link, []):
             self._scheduler.after(self._delay(), self._arrive, message)
 
     def forget(self, node: NodeId) -> None:
-        """Drop what is held back to and from a node whose process died."""
+        """Drop the held-back messages to and from a node whose process has died."""
         for link, messages in self._clogged.items():
             if node in link:
                 messages.clear()
 
     def passes(self, source: NodeId, target: NodeId) -> bool:
-        """Tell whether a stream from `source` to `target` gets through now, by chance too."""
+        """Return whether a TCP segment from `source` gets through to `target` now, subject to random loss."""
         link = (source, target)
         if link in self._cut or link in self._clogged:
             return False
@@ -84,7 +84,7 @@ class Network:
     # ----------------------------------------------------------------- sending
 
     def send(self, message: Message) -> None:
-        """Send a message; it may arrive never, once, or more often."""
+        """Send a message, which may be lost or duplicated."""
         self.sent += 1
         link = (message.source, message.target)
         rng, plan = self._rng, self._plan
@@ -114,12 +114,12 @@ class Network:
         return self.draw_delay(self._rng)
 
     def draw_delay(self, rng: random.Random) -> int:
-        """Return how long something is on its way, in microseconds."""
+        """Return a random one-way delay in microseconds."""
         least = self._plan.delay_us_min
         return least + draw_below(rng, self._plan.delay_us_max - least + 1)
 
     def _arrive(self, message: Message) -> None:
-        # A cut also swallows what is under way, as a pulled cable does.
+        # A cut also drops the messages in flight, as a pulled cable does.
         if (message.source, message.target) in self._cut:
             self.lost += 1
             return

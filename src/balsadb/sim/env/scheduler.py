@@ -1,4 +1,4 @@
-"""Simulated time: a queue of events, and nothing else that could make two runs differ."""
+"""Simulated time: a deterministic queue of events."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 _NUMBER_BITS: Final = 34
-"""No run has more events."""
+"""Bits for an event's sequence number. No run has more events than fit."""
 
 
 def draw_below(rng: random.Random, bound: int) -> int:
-    """Return what `rng.randrange(bound)` does, sooner: most events draw a time."""
+    """A faster `rng.randrange(bound)` with the same result. Most events need a random delay."""
     bits = bound.bit_length()
     while (drawn := rng.getrandbits(bits)) >= bound:
         pass
@@ -20,7 +20,9 @@ def draw_below(rng: random.Random, bound: int) -> int:
 
 
 class Scheduler:
-    """Runs callbacks in the order of simulated time; equal times in the order of their scheduling."""
+    """Runs callbacks in order of simulated time, and those with equal times in the order they were
+    scheduled.
+    """
 
     def __init__(self) -> None:
         self.now_us = 0
@@ -28,7 +30,7 @@ class Scheduler:
         self.steps = 0
         """Events run so far."""
         self._queue: list[int] = []
-        """A heap of the events' times, each with its number in the lower bits."""
+        """A heap of event times, each with the event's sequence number in the low bits."""
         self._events: dict[int, tuple[Callable[..., None], tuple[Any, ...]]] = {}
         self._scheduled = 0
 
@@ -38,14 +40,16 @@ class Scheduler:
         return self.now_us // 1000
 
     def after(self, delay_us: int, callback: Callable[..., None], *arguments: Any) -> None:
-        """Run `callback` in `delay_us` microseconds. Nothing is cancelled: callbacks check."""
+        """Run `callback` in `delay_us` microseconds. There is no cancelling: a stale callback must do
+        nothing.
+        """
         self._scheduled += 1
         place = (self.now_us + max(0, delay_us)) << _NUMBER_BITS | self._scheduled
         self._events[place] = callback, arguments
         heappush(self._queue, place)
 
     def run(self, until_us: int, enough: Callable[[], bool] | None = None) -> bool:
-        """Run all events up to `until_us`, or until `enough` says so; returns whether it did."""
+        """Run events up to `until_us`, or until `enough` returns true. Return whether `enough` ended it."""
         queue = self._queue
         while queue and queue[0] >> _NUMBER_BITS <= until_us:
             place = heappop(queue)

@@ -1,7 +1,7 @@
-"""Copies of states on simulated machines: one that is sent, and one that is received.
+"""Snapshot transfer on simulated machines: the sender's copy and the receiver's partial files.
 
-What is left out is the file system. A copy has a few files here too, of which some are empty, and goes in
-pieces; a power loss damages what was not synced.
+Only the file system is left out. As in production, a snapshot has several files, some of them empty, and is
+sent in chunks. A power loss corrupts the files that were not synced.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, StateFile
 
 PIECES = (1, 2, 5)
-"""In how many pieces a file goes, at least."""
+"""Choices for the minimum number of chunks in which a snapshot is sent."""
 
 
 class SimulatedOutgoing(Outgoing):
-    """A copy that is offered to followers."""
+    """A snapshot that is offered to followers."""
 
     def __init__(self, store: SimulatedStore, rng: random.Random) -> None:
-        """Copy what was written so far. Raises StorageError."""
+        """Take a snapshot of the latest checkpoint. Raises StorageError."""
         bookkeeping = store.bookkeeping
         if bookkeeping is None:
             raise StorageError("there is no state to be sent yet")
@@ -38,17 +38,17 @@ class SimulatedOutgoing(Outgoing):
         super().__init__("outgoing", Offer(bookkeeping.index, bookkeeping.term, files))
 
     def chunk(self, file: int, offset: int) -> Chunk:
-        """Read the piece of a file that begins at `offset`."""
+        """Read the chunk of a file that begins at `offset`."""
         assert self._files, "a copy was removed while a follower is being sent it"
         return Chunk(file, offset, self._files[file][offset : offset + self._piece])
 
     def remove(self) -> None:
-        """Forget it."""
+        """Delete the snapshot."""
         self._files.clear()
 
 
 class Received:
-    """What has come of a state that was offered; it outlives the process."""
+    """The files of a partly received snapshot, which survive a restart of the process."""
 
     def __init__(self) -> None:
         self.offer: Offer | None = None
@@ -56,7 +56,7 @@ class Received:
         self.unsynced: set[str] = set()
 
     def power_loss(self, rng: random.Random) -> None:
-        """Damage what was not synced."""
+        """Truncate, or zero the tail of, each file that was not synced."""
         for name in sorted(self.unsynced):
             file = self.files[name]
             kept = rng.randint(0, len(file))
@@ -64,7 +64,7 @@ class Received:
 
 
 class SimulatedIncoming(Incoming):
-    """A state that is being received: everything but its files is the production code."""
+    """A snapshot that is being received. Everything except the file access is production code."""
 
     def __init__(self, state: SimulatedState, received: Received, offer: Offer) -> None:
         self._state = state
@@ -92,7 +92,7 @@ class SimulatedIncoming(Incoming):
         self._state.disk.step("sync", "incoming")
         self._received.unsynced.discard(name)
         if name not in self._received.files:
-            raise FileNotFoundError(name)  # a newer transfer has begun anew
+            raise FileNotFoundError(name)  # a newer transfer has replaced this one
         return _describe(name, bytes(self._received.files[name]))
 
     def _move(self, path: str) -> None:
@@ -108,7 +108,7 @@ class SimulatedIncoming(Incoming):
         self.drop()
 
     def drop(self) -> None:
-        """Forget all of it."""
+        """Discard everything received so far."""
         self._received.offer = None
         self._received.files.clear()
         self._received.unsynced.clear()

@@ -1,7 +1,6 @@
-"""The state on a simulated machine's disk: what RocksDB promises of it, and no more (rule C1).
+"""The state store of a simulated machine, with exactly RocksDB's guarantees (rule C1).
 
-A checkpoint that was written is durable. Of one that was being written when the process ended all
-is there, or nothing.
+A completed checkpoint is durable. One that a crash interrupted is either there in full or not at all.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ from balsadb.raft.types import Index
 from balsadb.sim.env.disk import Disk
 
 BEHIND = 0.02
-"""Probability that it is so far behind with merging that the next checkpoint has to wait."""
+"""Probability that compaction is lagging, so that the next checkpoint has to wait."""
 FIRST = "1"
-"""The name of a machine's first state."""
+"""The name of a machine's first state store."""
 
 
 class SimulatedStore:
-    """An open state, in the place of `storage.state.rocksdb.StateStore`."""
+    """An open state store, standing in for `storage.state.rocksdb.StateStore`."""
 
     def __init__(self, state: SimulatedState, base: MemoryBackend) -> None:
         self.base = base
@@ -35,21 +34,21 @@ class SimulatedStore:
 
     @property
     def bookkeeping(self) -> StateMetadata | None:
-        """The bookkeeping of the newest written checkpoint."""
+        """The metadata of the latest written checkpoint."""
         return decode_bookkeeping(self.base.data) if self.base.data else None
 
     @property
     def is_behind(self) -> bool:
-        """Tell whether the next checkpoint should wait."""
+        """Whether compaction is lagging, so that the next checkpoint should wait."""
         return self._state.rng.random() < BEHIND
 
     def write(self, batch: MemoryBatch) -> int:
-        """Write a checkpoint, durably; return its bytes. Raises StorageError as the disk does."""
+        """Write a checkpoint durably and return its size in bytes. Raises StorageError on a disk fault."""
         self._state.write(self.base, batch)
         return sum(len(record or b"") for _, record in batch.changes)
 
     def close(self) -> None:
-        """Let go of it; what is still asked of it fails."""
+        """Close the store, so that further reads fail."""
         vars(self).update(dict.fromkeys(("get", "get_many", "count_present", "slice", "hints"), _closed))
 
 
@@ -58,8 +57,9 @@ def _closed(*_: object) -> NoReturn:
 
 
 class SimulatedState:
-    """The states of one machine, of which one counts, in the place of
-    `storage.state.rocksdb.StateDirectory`."""
+    """A machine's state stores, one of which is current. Stands in for
+    `storage.state.rocksdb.StateDirectory`.
+    """
 
     def __init__(
         self,
@@ -68,33 +68,34 @@ class SimulatedState:
         written: Callable[[Index], None],
         replaced: Callable[[StateMetadata], None],
     ) -> None:
-        """`written` is told the index of each checkpoint that is durable, `replaced` what a received state
-        holds."""
+        """`written` is called with the index of each durable checkpoint, and `replaced` with the metadata of
+        each installed snapshot.
+        """
         self.disk = disk
         self.rng = rng
         self.states = {FIRST: MemoryBackend()}
-        """By their names, with those that don't count yet, or any more."""
+        """All stores by name, including those that are not current yet or no longer."""
         self.installed: Index = 0
-        """Index of the state when it was received; 0 when it grew here."""
+        """The index of the snapshot from which the current store was installed; 0 if it was built locally."""
         self.unsynced: set[str] = set()
-        """Received states whose files may not be on the disk."""
+        """The names of received snapshots whose files were not synced."""
         self.aside: MemoryBackend | None = None
-        """The newest state that was replaced because it had diverged."""
+        """A copy of the latest store that was replaced because it had diverged."""
         self._damaged = False
         self._current = FIRST
         self._written = written
         self._replaced = replaced
         self._under_way: tuple[MemoryBackend, MemoryBatch] | None = None
-        """A checkpoint that may be on disk, or not."""
+        """The checkpoint being written, which a crash may or may not preserve."""
 
     @property
     def base(self) -> MemoryBackend:
-        """What counts."""
+        """The current store."""
         return self.states[self._current]
 
     @property
     def bookkeeping(self) -> StateMetadata | None:
-        """The bookkeeping of the newest durable checkpoint. Raises DataError as opening the state does."""
+        """The metadata of the latest durable checkpoint. Raises DataError if the store is corrupt."""
         if self._damaged:
             raise DataError("state", None, "a power loss took what was never synced", "")
         return decode_bookkeeping(self.base.data) if self.base.data else None
@@ -110,28 +111,28 @@ class SimulatedState:
             self._written(decode_bookkeeping(batch.data).index)
 
     def open(self, path: str = "") -> SimulatedStore:
-        """Open a state, or else the one that counts."""
+        """Open the store at `path`, or the current one by default."""
         return SimulatedStore(self, self.states[os.path.basename(path) or self._current])
 
     def fresh(self) -> str:
-        """Return a path for a new state."""
+        """Return a path for a new store."""
         return f"state/{max(map(int, self.states)) + 1}"
 
     def switch(self, name: str, installed: Index) -> None:
-        """Let another state count from now on, durably (rule C4)."""
+        """Durably make another store the current one (rule C4)."""
         self.disk.step("rename", "state")
         self._current, self.installed = name, installed
         assert self.bookkeeping is not None
         self._replaced(self.bookkeeping)
 
     def set_aside(self, store: SimulatedStore, index: Index) -> str:
-        """Keep a state that has diverged."""
+        """Keep a copy of a diverged store for inspection."""
         self.disk.step("create", "diverged", grows=True)
         self.aside = store.base.copy()
         return f"diverged/{index}"
 
     def clean(self) -> None:
-        """Remove the states that don't count any more, or never did."""
+        """Remove all stores except the current one."""
         self.states = {self._current: self.base}
 
     def lose(self) -> None:
@@ -139,11 +140,11 @@ class SimulatedState:
         self.states, self._current, self.installed = {FIRST: MemoryBackend()}, FIRST, 0
 
     def power_loss(self) -> None:
-        """Damage the state that counts if its files were never synced."""
+        """Corrupt the current store if its files were never synced."""
         self._damaged = self._damaged or self._current in self.unsynced
 
     def process_ended(self) -> None:
-        """Let the checkpoint that was being written be there, or not."""
+        """Decide at random whether the interrupted checkpoint reached the disk."""
         checkpoint, self._under_way = self._under_way, None
         if checkpoint is not None and self.rng.random() < 0.5:
             base, batch = checkpoint

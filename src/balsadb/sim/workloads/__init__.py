@@ -1,1 +1,1 @@
-"""The simulated clients."""
+"""Workloads: the simulated clients."""

@@ -1,7 +1,7 @@
-"""A simulated client that sends whatever the command generator draws, in a database of its own.
+"""A workload of random commands from the command generator, in databases of its own.
 
-It is judged as the client of `types.py` is. A write is often followed at once by a command that waits for its
-key, at the same server, so that no other entry comes between the two.
+It is checked against the reference model, like the workload of `types.py`. A write is often followed at once
+by a blocking command on its key, at the same server, so that no other entry comes between them.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.visitor import Visitor
 
 DATABASES: Final = (5, 6)
-"""It works in the first one, and moves or copies keys to both."""
+"""The client works in the first database, and moves or copies keys to both."""
 PAUSE_US_MAX: Final = 150_000
-"""Longest time before a request that follows no write. It keeps the cost of this client low."""
+"""Maximum think time before a request that does not follow a write. It keeps this workload cheap."""
 WAIT_US_MAX: Final = 200_000
-"""It leaves when a command has waited for so long."""
+"""A blocking command is abandoned after this long."""
 
 
 class AnyCommandClient(Visitor):
-    """One client."""
+    """A client that sends random commands."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         super().__init__(world, number, rng)
@@ -38,7 +38,7 @@ class AnyCommandClient(Visitor):
         self.answers = 0
 
     def begin(self) -> None:
-        """Pause, then go."""
+        """Schedule the next request after a random pause."""
         self._world.scheduler.after(self._rng.randrange(1, PAUSE_US_MAX), self._go)
 
     def draw(self) -> Request:
@@ -63,7 +63,7 @@ class AnyCommandClient(Visitor):
         return request
 
     def submit(self, server: ServerView, request: Request) -> None:
-        """Send a request. One that may wait is given up after a while."""
+        """Send a request. A blocking one is abandoned after WAIT_US_MAX."""
         super().submit(server, request)
         if request.waits:
             self._world.scheduler.after(WAIT_US_MAX, self._leave, server, request)
@@ -75,7 +75,7 @@ class AnyCommandClient(Visitor):
             server.wake()
 
     def answered(self, request: Request) -> None:
-        """Take the answer, and go on."""
+        """Check the reply and schedule the next request, which after a write may be a blocking command."""
         self.request = None
         self.judge(request)
         server = self._world.servers[self.server]
@@ -92,7 +92,7 @@ class AnyCommandClient(Visitor):
             self.begin()
 
     def judge(self, request: Request) -> None:
-        """Compare the answer to a read with that of the reference, if it is at the same entry."""
+        """Compare a read's reply with the reference model's, if that is at the same applied index."""
         self.answers += 1
         reference, reads = self._world.reference, request.kind is RequestKind.READ
         argv, [reply] = request.commands[0][4 * reads :], request.replies or [None]

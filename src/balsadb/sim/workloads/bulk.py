@@ -1,8 +1,8 @@
-"""A simulated client that writes, deletes and flushes keys by the thousand, and watches some of them.
+"""A workload that writes, deletes and flushes keys in bulk, and uses WATCH on some of them.
 
-It flushes all databases, so its runs have no clients with a history. It stays with one server, which then
-writes alone. States are compared with the reference as in every run. WATCH is judged without it: a
-transaction that runs must find the value that was there when its key was watched.
+It flushes all databases, so its runs have no clients that record a history. It sticks to one server, which is
+then the only one to propose writes. States are compared with the reference model as in every run. WATCH is
+checked directly: a transaction that executes must find the value that its key had when it was watched.
 """
 
 from __future__ import annotations
@@ -20,28 +20,28 @@ from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.visitor import Visitor
 
 SIZES: Final = (3, 3, 30, 30, 100, 300)
-"""Keys of a command or a transaction."""
+"""Choices for the number of keys in a command or transaction."""
 BURST: Final = EXPIRED_PER_ENTRY_MAX + 50
-"""Keys that expire together: more than one entry removes."""
+"""The number of keys that expire together in a burst: more than a single log entry removes."""
 BURSTS: Final = 0.12
-"""Probability that a write is such a one."""
+"""Probability that a write sets up such a burst of expiring keys."""
 TTLS_MS: Final = (b"80", b"200", b"5000")
 WATCHED: Final = (1, 8)
-"""Transactions that rest on one WATCH, unless the key changes before."""
+"""Choices for the number of transactions that reuse one WATCH, unless the key changes first."""
 
 
 class BulkClient(Visitor):
-    """One client."""
+    """A client that writes many keys at a time."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         super().__init__(world, number, rng)
         self._serial = 0
         self._key = b""
-        """The key that is watched, or is to be."""
+        """The key that is being watched, or is about to be."""
         self._seen: Reply = None
-        """Its value when it was watched."""
+        """The key's value at the time of the WATCH."""
         self._next: deque[Request] = deque()
-        """What follows from the last answer."""
+        """Follow-up requests, queued by the previous request or its reply."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
         """Stay with the server as long as it runs."""
@@ -78,7 +78,7 @@ class BulkClient(Visitor):
         return Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
 
     def judge(self, request: Request) -> None:
-        """Take the version of a watched key, or look at what a transaction has found under it."""
+        """Record the version of a watched key, or check the value that a transaction found in it."""
         replies = request.replies or []
         if request.kind is RequestKind.READ:
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):

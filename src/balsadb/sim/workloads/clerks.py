@@ -1,7 +1,7 @@
-"""Simulated programs that use a Clerk: its real core, over simulated connections to a small client port.
+"""A workload of applications that use the real Clerk core, over simulated TCP to a minimal client port.
 
-The port knows nothing of users, transactions or limits. It turns bytes into requests and replies into bytes,
-in the order of the connection. What the callers of a Clerk are told goes into the history.
+The port has no users, transactions or limits. It parses requests and sends their replies in order. The
+results that the Clerk's callers get are recorded in the history.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from balsadb.sim.views import ServerView
 
 THINK_US_MAX = 100_000
 NAP_US_MAX = 3_000_000
-"""A Clerk that is not used for so long may find its session expired."""
+"""Maximum length of an occasional idle period, long enough for the Clerk's session to expire."""
 CALLS_MAX = 6
-"""Calls that are made at a time."""
+"""Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
 LINGER_US_MAX = 300_000
-"""What comes on a connection that was closed reaches the core for up to this long, as fronts may let it."""
+"""Data may still reach the core for this long after it has closed a connection, as with a real frontend."""
 OPTIONS = ClerkOptions(
     connect_timeout=0.3, answer_timeout=0.5, backoff_max=0.2, leader_interval=1.0, session_ttl=1.5
 )
@@ -59,7 +59,7 @@ class Reachable(Protocol):
 
 
 class ClerkClient:
-    """A program with a Clerk."""
+    """An application that uses a Clerk."""
 
     def __init__(
         self, world: Reachable, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
@@ -80,7 +80,7 @@ class ClerkClient:
         self._ticks_at: float | None = None
 
     def begin(self) -> None:
-        """Think for a moment, then go."""
+        """Schedule the next calls after a random think time."""
         self._after(NAP_US_MAX if self._rng.random() < 0.03 else THINK_US_MAX, self._go)
 
     def _go(self) -> None:
@@ -109,10 +109,10 @@ class ClerkClient:
         call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS))
         self._calls[call] = action, key, value, now
 
-    # -------------------------------------------------------- what a front does
+    # ------------------------------------------------------ the Clerk's frontend
 
     def report(self, event: Callable[..., None], *what: object) -> None:
-        """Tell the core what has happened, and do what it wants."""
+        """Pass an event to the Clerk core, and carry out the actions that it requests."""
         event(*what, self._now())
         self._carry_out()
 
@@ -156,10 +156,10 @@ class ClerkClient:
             self._ends[number] = self._world.connections.connect(here, (node, *port))
 
     def call_soon(self, callback: Callable[..., Any], *arguments: Any) -> None:
-        """Call back in a moment."""
+        """Schedule a callback, as an event loop would."""
         self._world.scheduler.after(0, callback, *arguments)
 
-    # -------------------------------------------------------- what callers are told
+    # ------------------------------------------------------------------ results
 
     def _note(self, call: Call, action: Action, key: bytes, value: bytes, called: float) -> None:
         error, reply = call.error, call.reply
@@ -170,7 +170,7 @@ class ClerkClient:
         if isinstance(error, OutcomeUnknown) or (isinstance(error, ReplyLost) and action is Action.APPEND):
             returned = None
         elif error is not None and not isinstance(error, ReplyLost):
-            return  # certainly not done: the ledger finds what no client has appended
+            return  # definitely not executed; if it was, the ledger finds an unknown value
         elif isinstance(reply, _RESULTS.get(action, ())):
             result = reply
         elif action is not Action.PUT or not (error or reply == OK):
@@ -180,14 +180,14 @@ class ClerkClient:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether a call is under way."""
+        """Whether a call is in flight."""
         return bool(self._calls)
 
     def disconnected(self, server: NodeId) -> None:
-        """Do nothing: the end of a connection says so."""
+        """Do nothing: a Clerk learns of a dead server through its connection."""
 
     def finish(self) -> None:
-        """Leave what is still under way open, at the end of a run."""
+        """At the end of a run, record the writes still in flight as having an unknown outcome."""
         for action, key, value, called in self._calls.values():
             if action is not Action.GET:
                 self.history.append(Operation(self.number, action, key, value, None, called, None))
@@ -208,7 +208,7 @@ def _address(node: NodeId) -> Address:
 
 
 class _ClientSide(asyncio.Protocol):
-    """Tells a Clerk's core what one connection brings."""
+    """Forwards the events of one connection to a Clerk core."""
 
     def __init__(self, client: ClerkClient, core: ClerkCore, number: int) -> None:
         self._client = client
@@ -233,15 +233,15 @@ class ClientPort(asyncio.Protocol):
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
         self._due: deque[Request | bytes] = deque()
-        """What was asked for, or is answered already, in order."""
+        """Pending requests and ready replies, in the order of the connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin."""
+        """Keep the transport for sending replies."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Take commands."""
+        """Parse commands and submit them to the replica."""
         replica = self._server.replica
         assert replica is not None
         for argv in self._parser.feed(data):
@@ -265,11 +265,11 @@ class ClientPort(asyncio.Protocol):
         return encode_reply([[0, 16_383, *members]], False)
 
     def answered(self, request: Request) -> None:
-        """Take the answer to a request."""
+        """Send the replies that a completed request makes ready."""
         self._answer()
 
     def _answer(self) -> None:
-        """Send the answers that are there, up to the first that is not."""
+        """Send ready replies in order, up to the first request that is still pending."""
         while self._due:
             first = self._due[0]
             if isinstance(first, Request):

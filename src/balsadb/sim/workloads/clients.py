@@ -1,8 +1,8 @@
-"""Simulated clients: each talks to one server at a time and remembers what it was told.
+"""The basic workload: clients that read and write strings at one server at a time, and record a history.
 
-A client calls one operation at a time, now and then several in one pipeline, and goes to another server when
-its own one dies. Values are unique. What it was told goes into the history: an answer closes an operation, a
-definite refusal takes it out, and silence or `-UNKNOWN` leaves it open.
+A client sends one operation or a short pipeline, and moves to another server when its own dies. All values
+are unique. A reply completes an operation in the history, a definite error omits it, and `-UNKNOWN` or no
+reply at all leaves its outcome unknown.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from balsadb.sim.views import WorldView
 THINK_US_MAX = 30_000
 """Longest pause between an answer and the next operation."""
 DEFINITE = (b"CLUSTERDOWN", b"TRYAGAIN", b"LOADING")
-"""First words of refusals that promise that nothing happened."""
+"""The error codes that guarantee that a command was not executed."""
 
 
 class _Call:
-    """A request under way, with what it means for the history."""
+    """The operations of a request in flight, and when it was sent."""
 
     __slots__ = ("called", "operations")
 
@@ -57,7 +57,7 @@ class Client:
         self._checker = OrderChecker(only_appends=not rewrites)
 
     def begin(self) -> None:
-        """Think for a moment, then go."""
+        """Schedule the next operation after a random think time."""
         self._world.scheduler.after(self._rng.randrange(THINK_US_MAX), self._next)
 
     # ---------------------------------------------------------------- operations
@@ -72,7 +72,9 @@ class Client:
             self._submit(self._draw())
 
     def _connect(self) -> bool:
-        """Stay with the server, or find another when its process is gone."""
+        """Keep the current server, or pick another if it is gone (or at random). Return False if
+        none is up.
+        """
         server = self._world.servers.get(self._server)
         if (
             server is None
@@ -91,7 +93,7 @@ class Client:
         return True
 
     def _draw(self) -> list[tuple[Action, bytes, bytes]]:
-        """Draw one operation, or a write with a read of the same key behind it."""
+        """Return one random operation, or an append followed by a read of the same key."""
         rng = self._rng
         key = rng.choice(self._keys)
         dice = rng.random()
@@ -136,13 +138,13 @@ class Client:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether an operation is under way."""
+        """Whether an operation is in flight."""
         return bool(self._flying)
 
     # ------------------------------------------------------------------ answers
 
     def answered(self, request: Request) -> None:
-        """Take the replies of a request; as a connection does, hold them until all before are there."""
+        """Process completed requests in the order sent, as a connection delivers their replies."""
         while self._flying and self._flying[0][0].replies is not None:
             first, call = self._flying.pop(0)
             assert first.replies is not None
@@ -153,7 +155,7 @@ class Client:
                 self.begin()
 
     def disconnected(self, server: NodeId) -> None:
-        """Give up everything that was sent to a server whose process has ended."""
+        """Record the operations in flight at a dead server as having an unknown outcome."""
         if self._server != server:
             return
         for _, call in self._flying:
@@ -167,7 +169,7 @@ class Client:
     def _note(self, action: Action, key: bytes, argument: bytes, reply: Reply, called: float) -> None:
         if isinstance(reply, ErrorReply):
             if reply.text.startswith(DEFINITE):
-                self.refused += 1  # nothing happened: if it did, the ledger finds a value that no client sent
+                self.refused += 1  # not executed; if it was, the ledger finds an unknown value
             elif reply.text.startswith(b"UNKNOWN"):
                 self._open(action, key, argument, called)
             else:
@@ -192,7 +194,7 @@ class Client:
             self.history.append(Operation(self.number, action, key, argument, None, called, None))
 
     def finish(self) -> None:
-        """Leave what is still under way open, at the end of a run."""
+        """At the end of a run, record the writes still in flight as having an unknown outcome."""
         for _, call in self._flying:
             for action, key, argument in call.operations:
                 self._open(action, key, argument, call.called)
@@ -203,6 +205,6 @@ _COMMANDS = {
     Action.GET: lambda key, argument: [b"GET", key],
     Action.PUT: lambda key, argument: [b"SET", key, argument],
     Action.APPEND: lambda key, argument: [b"APPEND", key, argument],
-    # The second key is never there. It tells whose deletion this is, in the log.
+    # The second key never exists. It identifies the operation in the log.
     Action.DELETE: lambda key, argument: [b"DEL", key, argument],
 }

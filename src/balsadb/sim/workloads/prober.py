@@ -1,4 +1,4 @@
-"""A simulated client whose commands meet the bugs of `bugs.py`."""
+"""A workload whose commands trigger the injected bugs of `sim.bugs`."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ UNDONE = b"ERR internal error"
 
 
 class Prober(Visitor):
-    """Appends unique values. One that was acknowledged must stay, and one that was undone must not."""
+    """Appends unique values. Acknowledged ones must persist, and rolled-back ones must not."""
 
     def __init__(
         self, world: WorldView, number: int, rng: random.Random, raises: float, drifts: float
     ) -> None:
-        """`raises` and `drifts` are the probabilities with which a command does."""
+        """`raises` and `drifts` are the probabilities that a command raises or makes a server diverge."""
         super().__init__(world, number, rng)
         self._raises, self._drifts = raises, drifts
         self._serial = 0
@@ -45,7 +45,7 @@ class Prober(Visitor):
         return [b"APPEND", key, b"%d:%b," % (self._serial, where)]
 
     def judge(self, request: Request) -> None:
-        """Note what it was told."""
+        """Record which appends were acknowledged and which were rolled back."""
         for argv, reply in zip(request.commands, request.replies or (), strict=True):
             if argv[1] != RAISES:
                 continue
@@ -61,7 +61,7 @@ class Prober(Visitor):
                 raise SafetyViolation("answers", f"{argv!r} was answered {reply!r}")
 
     def finish(self) -> None:
-        """Compare that with the final value."""
+        """Check the acknowledged and the rolled-back appends against the key's final value."""
         (record,) = self._world.reference.records(0, [RAISES])
         value = b"" if record is None else record[0]
         assert isinstance(value, bytes)

@@ -1,11 +1,11 @@
-"""Simulated clients with sessions: they repeat what got no certain answer, and also what did.
+"""A workload for exactly-once sessions: clients retry writes with an unknown outcome, and also answered ones.
 
-Such a client numbers its writes and sends each until it is answered, at another server after every refusal,
-silence or broken connection, so that several copies of a write are under way at once. On purpose it also
-sends copies of what was answered long ago, to sessions that have ended, too. The ledger then demands that an
-acknowledged write ran exactly once and any other at most once; and a repeated reply must equal the first.
-
-It always uses the same nonce: an id that came back with it would let copies of an earlier session run.
+A client numbers its writes and resends each until it is answered, to another server after every error,
+timeout or broken connection, so several copies of a write can be in flight at once. It also deliberately
+sends late duplicates of answered writes, even to sessions that have ended. The ledger checks that an
+acknowledged write ran exactly once and any other at most once, and a duplicate's reply must equal the first.
+The client always uses the same nonce: if that gave it the same session id again, duplicates from an earlier
+session could run.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ from balsadb.sim.views import WorldView
 from balsadb.sim.workloads.clients import DEFINITE, THINK_US_MAX
 
 CALLS_MAX = 3
-"""Writes under way at a time."""
+"""Maximum number of writes in flight."""
 RETRY_US_MAX = 50_000
 PATIENCE_US_MAX = 600_000
-"""After at most this time without an answer a copy goes to another server."""
+"""Maximum time to wait for a reply before retrying at another server."""
 LATE_US_MAX = 3_000_000
-"""A late copy comes up to this long after the answer."""
+"""Maximum delay between a reply and a late duplicate of its request."""
 NAP_US_MAX = 4_000_000
-"""A client that naps may find its session expired."""
+"""Maximum length of an occasional idle period, long enough for the session to expire."""
 TTLS_MS = (1_000, 1_500, 3_000)
 
 
 class _Call:
-    """One thing that the client wants done, whatever number of copies that takes."""
+    """One logical request, which may be sent any number of times."""
 
     __slots__ = ("called", "copies", "open", "operations", "reply", "sequence", "session", "settled")
 
@@ -49,13 +49,13 @@ class _Call:
         """(action, key, argument); empty for an OPEN and a CLOSE."""
         self.called = called
         self.copies: list[list[list[bytes]]] = []
-        """What was sent, byte for byte, with the acknowledgements of that time."""
+        """The exact commands of each attempt, with the acknowledgement number of that time."""
         self.open = False
-        """True when a copy may still run, or has run, without an answer."""
+        """True if an unanswered attempt has run or may still run."""
         self.settled = False
         """True when the client has stopped waiting."""
         self.reply: Reply = None
-        """The first one, when it is settled by one."""
+        """The first successful reply, if there was one."""
 
 
 class SessionClient:
@@ -76,20 +76,20 @@ class SessionClient:
         self._ttl = b"%d" % rng.choice(TTLS_MS)
         self._session = b""
         self._earlier: set[bytes] = set()
-        """Ids of all its sessions so far."""
+        """The ids of all sessions that this client has had."""
         self._next = 1
         self._lowest = 1
         self._answered: set[int] = set()
         self._serial = 0
         self._server: NodeId = 0
         self._calls: list[_Call] = []
-        """Not settled yet."""
+        """The calls that the client is still waiting for."""
         self._requests: dict[Request, tuple[_Call, NodeId]] = {}
 
-    # ------------------------------------------------------------ what it does
+    # ---------------------------------------------------------------- requests
 
     def begin(self) -> None:
-        """Think for a moment, then go."""
+        """Schedule the next calls after a random think time."""
         nap = self._rng.random() < 0.02
         self._after(NAP_US_MAX if nap else THINK_US_MAX, self._go)
 
@@ -117,7 +117,7 @@ class SessionClient:
 
     def _value(self) -> bytes:
         self._serial += 1
-        # No value of a plain client, which has a dot there, may be the end of one of these.
+        # The colon keeps a basic client's values, which have a dot there, from being suffixes of these.
         return b"%d:%d," % (self.number, self._serial)
 
     def _start(self, call: _Call) -> None:
@@ -139,7 +139,7 @@ class SessionClient:
         return [[b"ONCE", *numbers, *commands[0]]]
 
     def _send(self, call: _Call, copy: list[list[bytes]] | None = None) -> None:
-        """Send a call, or a copy of what was sent before, to some server."""
+        """Send a call, or a duplicate of an earlier attempt, to some server."""
         server = self._world.servers.get(self._server)
         if server is None or server.replica is None or copy is not None:
             alive = [other for other in self._world.servers.values() if other.replica is not None]
@@ -176,14 +176,14 @@ class SessionClient:
     # ----------------------------------------------------------------- answers
 
     def answered(self, request: Request) -> None:
-        """Take the answer to a copy of a call."""
+        """Handle the reply to one attempt of a call."""
         assert request.replies is not None
         call, _ = self._requests.pop(request)
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
             self._refused(call, reply)
         elif call.settled:
-            # What was given up may have been answered; then there is no first reply to compare with.
+            # An abandoned call may be answered later. It has no first reply to compare with.
             if call.operations and call.reply is not None and reply != call.reply:
                 self._complain(call, f"was answered {call.reply!r} first and {reply!r} now")
         else:
@@ -224,7 +224,7 @@ class SessionClient:
                 self._over(call.session)
                 self._give_up(call)
         elif refusal != SEQUENCE_BELOW or not call.settled:
-            # Also "below": nothing is acknowledged before it is settled.
+            # SEQUENCE_BELOW is wrong too for a pending call: the client acknowledges only settled ones.
             self._complain(call, f"was answered {refusal.text!r}")
 
     def _over(self, session: bytes) -> None:
@@ -232,7 +232,9 @@ class SessionClient:
             self._session = b""
 
     def _give_up(self, call: _Call) -> None:
-        """Settle a call whose session has ended. Only a single attempt is certainly not done (rule S3)."""
+        """Abandon a call whose session has ended. It definitely failed only if no attempt is in doubt (rule
+        S3).
+        """
         if call.open or any(other is call for other, _ in self._requests.values()):
             for action, key, argument in call.operations:
                 self.history.append(Operation(self.number, action, key, argument, None, call.called, None))
@@ -260,11 +262,11 @@ class SessionClient:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether something is under way, late copies among it."""
+        """Whether any request is in flight, including late duplicates."""
         return bool(self._calls or self._requests)
 
     def disconnected(self, server: NodeId) -> None:
-        """Send again what a server whose process has ended had, elsewhere."""
+        """Retry, at another server, the calls that were in flight at a dead one."""
         for request in [request for request, (_, at) in self._requests.items() if at == server]:
             call, _ = self._requests.pop(request)
             call.open = True
@@ -272,7 +274,7 @@ class SessionClient:
                 self._after(RETRY_US_MAX, self._again, call)
 
     def finish(self) -> None:
-        """Leave what is still under way open, at the end of a run."""
+        """At the end of a run, record the writes still in flight as having an unknown outcome."""
         for call in self._calls:
             for action, key, argument in call.operations:
                 self.history.append(Operation(self.number, action, key, argument, None, call.called, None))

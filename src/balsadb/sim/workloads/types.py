@@ -1,9 +1,9 @@
-"""A simulated client of all types, of scripts, expiry, transactions and waiting commands.
+"""A workload on all data types, with scripts, expiry, transactions and blocking commands.
 
-It works in databases of its own with whatever command chance brings, and keeps no history. What it does is
-judged by a machine that has applied every entry once, in memory, without checkpoints, starts or transfers
-(`WatchedMachine.reference`): each server must have the same state, and give the same answers to its reads.
-So a mistake that all nodes make alike is not found here; the tests beside a real Redis look for those.
+It sends random commands in databases of its own and records no history. It is checked against the reference
+model (`watched.Reference`), which applies every entry once, in memory, without checkpoints, restarts or
+snapshots: each server must have the same state and give the same replies to reads. A bug that all nodes share
+is therefore not found here. The differential tests against a real Redis look for those.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ WORDS: Final = {
     "ms": (b"1", b"50", b"400", b"3000"),
     "index": (b"0", b"1", b"-1", b"40"),
 }
-"""What stands for a word in small letters; `*` behind one stands for many of them."""
+"""The values for each lower-case placeholder in the templates. A trailing `*` means many of them."""
 MANY: Final = (1, 3, 60)
 FITTING: Final = {
     ord("H"): b"h",
@@ -37,9 +37,9 @@ FITTING: Final = {
     ord("Z"): b"z",
     ord("X"): b"x",
 }
-"""What the keys begin with that hold what a command is for, by its first letter."""
+"""Maps a command's first letter to the prefix of the keys that hold its data type."""
 MISFITS: Final = 0.1
-"""Probability that a key is drawn which may hold something else."""
+"""Probability of picking any key, which may hold the wrong type."""
 
 WRITES: Final = [
     line.encode().split()
@@ -81,7 +81,7 @@ EVAL script 1 key
 """.strip().splitlines()
 ]
 SWEEPING: Final = [[b"FLUSHDB"], [b"SWAPDB", b"1", b"2"]]
-"""Commands after which little is left."""
+"""Commands that replace the whole database, sent with the probability SWEEPS."""
 SWEEPS: Final = 0.01
 READS: Final = [
     line.encode().split()
@@ -116,12 +116,12 @@ return redis.call('ZCARD', KEYS[1])
 
 
 class TypesClient(Visitor):
-    """One client."""
+    """A client that sends commands on all data types."""
 
-    # ------------------------------------------------------------------- drawing
+    # ------------------------------------------------------------------ requests
 
     def draw(self) -> Request:
-        """Return a read, a write, a command that may wait, or a transaction."""
+        """Return a read, a write, a blocking command or a transaction."""
         rng = self._rng
         dice, database = rng.random(), rng.choice(DATABASES)
         if dice < 0.25:
@@ -129,7 +129,7 @@ class TypesClient(Visitor):
             return Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
         commands = [self._words(rng.choice(WAITS)) if dice < 0.35 else self._write()]
         answers = 1
-        if dice > 0.8:  # a transaction, one in three with a key that it has not seen so
+        if dice > 0.8:  # a transaction; some have a stale WATCH
             some = [self._write() for _ in range(rng.choice((1, 5, 40)))]
             some = [command for command in some if not self._is_lonely(command)]
             watched = [b"k", b"7:0"] if rng.random() < 0.3 else []
@@ -169,7 +169,7 @@ class TypesClient(Visitor):
     # ------------------------------------------------------------------- answers
 
     def judge(self, request: Request) -> None:
-        """Compare the answer to a read with that of the reference, if it is at the same entry."""
+        """Compare a read's reply with the reference model's, if that is at the same applied index."""
         reference = self._world.reference
         [reply] = request.replies or [None]
         if request.kind is RequestKind.READ and reference.applied_index == request.seen_index:

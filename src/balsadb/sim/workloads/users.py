@@ -1,13 +1,13 @@
-"""A simulated user with few rights, and the operator that gives and takes them.
+"""An ACL workload: a user with few permissions, and an operator who creates and deletes it.
 
-Round by round the operator makes a user, lets it work at any of the servers, and deletes it while some of its
-commands are on their way. Then the user goes on as if nothing had happened. Rule S7 demands:
+In each round the operator creates a user, lets it work at any server, and deletes it while some of its
+commands are in flight. The user then keeps sending commands. Rule S7 requires:
 
-    what is called after the answer to ACL SETUSER and answered before ACL DELUSER is sent is not refused
-    what is called after the answer to ACL DELUSER is never done, at whatever server and however late it runs
+* A command sent after the reply to ACL SETUSER, and answered before ACL DELUSER is sent, is not denied.
+* A command sent after the reply to ACL DELUSER never executes, at any server, however late it runs.
 
-The operator repeats what got no certain answer. So a copy of SETUSER may run after the DELUSER, and there is
-another user of that name.
+The operator retries commands with an unknown outcome. So a duplicate SETUSER may run after the DELUSER, which
+creates a different user of the same name.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ SALT = b"salt"
 
 
 class Stage(Enum):
-    """How far a round has got."""
+    """The stages of a round."""
 
     MAKING = 1
     ENTERING = 2
-    """The user is looked up at a server that has confirmed its state, as a log-in does."""
+    """The user is looked up at a server after a linearizable read, as a login does."""
     WORKING = 3
     DELETING = 4
     GONE = 5
@@ -49,7 +49,7 @@ class Guest:
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
         self.history: list[Operation] = []
-        """Empty: the rights are judged at once, and no other client uses the key."""
+        """Always empty: permissions are checked on each reply, and no other client uses the key."""
         self.refused = 0
         self.stopped = False
         self._world = world
@@ -59,25 +59,27 @@ class Guest:
         self._born = 0
         self._left = COMMANDS_PER_ROUND
         self._requests: dict[Request, tuple[NodeId, Stage | None, int]] = {}
-        """Where each request was sent, and for one of the user's the stage and round of that time."""
+        """For each request in flight: its server, the stage if the user sent it (else None), and
+        the round.
+        """
         self._thinking = False
 
     def begin(self) -> None:
-        """Think for a moment, then go."""
+        """Schedule the next request after a random think time."""
         if not self._thinking:
             self._thinking = True
             self._world.scheduler.after(self._rng.randrange(1, THINK_US_MAX), self._go)
 
     @property
     def waiting(self) -> bool:
-        """Tell whether something is under way."""
+        """Whether a request is in flight."""
         return bool(self._requests)
 
     @property
     def _name(self) -> bytes:
         return b"guest%d" % self._round
 
-    # -------------------------------------------------------------------- asking
+    # ------------------------------------------------------------------ requests
 
     def _go(self) -> None:
         self._thinking = False
@@ -107,7 +109,7 @@ class Guest:
         self._send(server, request, None)
 
     def _work(self, server: ServerView) -> None:
-        """Let the user do one thing, and not wait for it when the operator is about to come."""
+        """Send one command as the user. After the last of a stage, move on without waiting for its reply."""
         read = [RUN_AS, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
             request = Request(ConnectionOrder(self), RequestKind.READ, [read], [], 1, 0)
@@ -147,7 +149,7 @@ class Guest:
             self.begin()
 
     def disconnected(self, server: NodeId) -> None:
-        """Give up what was sent to a server whose process has ended."""
+        """Forget the requests that were in flight at a dead server."""
         lost = [request for request, (node, *_) in self._requests.items() if node == server]
         for request in lost:
             del self._requests[request]
@@ -155,11 +157,11 @@ class Guest:
             self.begin()
 
     def finish(self) -> None:
-        """Leave what is still under way, at the end of a run."""
+        """Forget the requests still in flight at the end of a run."""
         self._requests.clear()
 
     def _operated(self, node: NodeId, reply: Reply) -> None:
-        """Go on to the next stage when the operator's last command was certainly done."""
+        """Advance to the next stage if the operator's last command definitely succeeded."""
         if isinstance(reply, ErrorReply):
             return
         if self._stage is Stage.ENTERING:
@@ -172,7 +174,7 @@ class Guest:
         self._stage = Stage(self._stage.value + 1)
 
     def _judge(self, node: NodeId, called: Stage, request: Request, *, may_be_gone: bool) -> None:
-        """Check the answer to a command that the user gave in the stage `called`."""
+        """Check the reply to a command that the user sent in the stage `called`."""
         for reply in request.replies or ():
             if isinstance(reply, ErrorReply):
                 expected = reply == USER_GONE and may_be_gone

@@ -1,6 +1,6 @@
-"""A simulated client that goes to any server each time, with one command at a time, and keeps no history.
+"""The base class of workloads that send one request at a time, to any server, and record no history.
 
-What it is told is judged at once, by what the log says.
+Their replies are checked on arrival, against the reference model.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ from balsadb.sim.workloads.clients import THINK_US_MAX
 
 
 class Visitor:
-    """What all of them do; `draw` and `judge` are each one's own."""
+    """The request loop of such a client. Subclasses implement `draw` and `judge`."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
         self.history: list[Operation] = []
-        """Empty, see above."""
+        """Always empty, because replies are checked on arrival."""
         self.refused = 0
         self.stopped = False
         self.request: Request | None = None
-        """What is under way."""
+        """The request in flight, if any."""
         self.server: NodeId = 0
-        """Where it was sent."""
+        """The server to which the latest request was sent."""
         self._world = world
         self._rng = rng
 
     def begin(self) -> None:
-        """Think for a moment, then go."""
+        """Schedule the next request after a random think time."""
         self._world.scheduler.after(self._rng.randrange(1, THINK_US_MAX), self._go)
 
     @property
     def waiting(self) -> bool:
-        """Tell whether something is under way."""
+        """Whether a request is in flight."""
         return self.request is not None
 
     def _go(self) -> None:
@@ -63,36 +63,36 @@ class Visitor:
         server.wake()
 
     def answered(self, request: Request) -> None:
-        """Take the answer, and go on."""
+        """Check the reply, and schedule the next request."""
         self.request = None
         self.judge(request)
         self.begin()
 
     def disconnected(self, server: NodeId) -> None:
-        """Go on elsewhere when the process that was asked has ended."""
+        """Give up the request in flight if its server has died, and schedule the next one."""
         if self.request is not None and self.server == server:
             request, self.request = self.request, None
             self.lost(request)
             self.begin()
 
-    # ------------------------------------------------------------ each one's own
+    # ------------------------------------------------------ hooks for subclasses
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Return where to go."""
+        """Pick the server for the next request."""
         return self._rng.choice(servers)
 
     def draw(self) -> Request:
-        """Return what to ask next."""
+        """Return the next request."""
         raise NotImplementedError
 
     def judge(self, request: Request) -> None:
-        """Look at an answer."""
+        """Check the reply to a request."""
 
     def lost(self, request: Request) -> None:
         """Note that a request will never be answered."""
 
     def rest(self) -> None:
-        """Do what is left to do once all clients are to stop."""
+        """Called instead of sending a request once the workload has been stopped."""
 
     def finish(self) -> None:
-        """Take stock at the end of a run."""
+        """Run the final checks at the end of a run."""

@@ -1,7 +1,7 @@
-"""What clients are told later than they asked, or without asking.
+"""Workloads for delayed and pushed replies: blocking commands, Pub/Sub and change feeds.
 
-Commands that wait for an element, subscribers of channels and clients that follow keys are at all nodes at
-once, and `writer.py` does what they wait for. `book.py` knows from the log what each of them has to hear.
+Blocked clients (`waiters`), subscribers (`listeners`) and readers of CHANGES (`watchers`) run at all nodes at
+once, and `writer` produces what they wait for. `book` derives from the log what each must receive.
 """
 
 from balsadb.sim.workloads.feeds.feeds import Feeds

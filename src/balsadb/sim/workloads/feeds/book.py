@@ -1,4 +1,4 @@
-"""What the log says that clients have to hear: by a machine that applies every entry once, in memory."""
+"""The test oracle: what clients must receive, according to the reference model."""
 
 from __future__ import annotations
 
@@ -15,25 +15,29 @@ from balsadb.sim.watched import Reference
 from balsadb.sim.workloads.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, elements_in
 
 Shown: TypeAlias = tuple[bytes, bytes | None]
-"""The type of a key, and the value of a string."""
+"""A key's type, and its value if it is a string."""
 Contents: TypeAlias = dict[bytes, Shown]
-"""The followed keys that are there."""
+"""The followed keys that exist, with their types and values."""
 
 
 class Book:
-    """Grows with the log."""
+    """Records the messages, popped elements and key changes of each entry that the reference model
+    applies.
+    """
 
     def __init__(self, reference: Reference) -> None:
         self.messages: list[tuple[Index, Publication]] = []
-        """Everything published, by the entry that did it."""
+        """All published messages, each with the index of its entry."""
         self.taken: dict[bytes, tuple[NodeId, int]] = {}
-        """Elements that a command has taken, with the node and boot whose command it was."""
+        """The elements that commands have popped or read, each with the node and boot that sent the
+        command.
+        """
         self.kept_from: Index = 0
-        """The entry from which on nodes keep changes."""
+        """The index from which nodes record changes for CHANGES."""
         self.elements = 0
-        """How many elements there have been."""
+        """The number of unique elements generated so far."""
         self.seen: set[bytes] = set()
-        """All values, elements and texts that any client could see."""
+        """All values, elements and messages that became visible to clients."""
         self._reference = reference
         self._following = False
         self._revisions: list[Index] = [0]
@@ -76,11 +80,11 @@ class Book:
 
     @property
     def newest_change(self) -> Index:
-        """The newest entry that has changed one of them."""
+        """The index of the latest entry that changed a followed key."""
         return self._revisions[-1]
 
     def next_message(self, index: Index) -> int:
-        """Return the place of the first message behind an entry."""
+        """Return the position in `messages` of the first message published after entry `index`."""
         return bisect_right(self.messages, index, key=lambda message: message[0])
 
 

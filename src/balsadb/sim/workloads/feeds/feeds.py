@@ -1,4 +1,4 @@
-"""All these clients of one run."""
+"""Sets up the clients of the feeds workload for one run."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ WAITERS: Final = 3
 WATCHERS: Final = 2
 WRITERS: Final = 2
 HISTORY_BYTES: Final = (HISTORY_BYTES_MAX, 40_000)
-"""What nodes keep of changes: all that a run has, or the newest few."""
+"""Choices for the size of the nodes' change history: enough for a whole run, or only the latest few
+changes.
+"""
 
 
 class Feeds:
-    """The clients, and what they need to know of each server."""
+    """All clients of the feeds workload."""
 
     def __init__(self, world: WorldView, seed: int, first: int) -> None:
         rng = random.Random(f"feeds of {seed}")
@@ -47,7 +49,7 @@ class Feeds:
             self.clients.append(Writer(world, next(numbers), fork(), book, self.listeners, others))
 
     def started(self, server: ServerView) -> None:
-        """Note that a process has started."""
+        """Limit the change history of a process that has just started, and connect subscribers to it."""
         assert server.replica is not None
         machine = server.replica.machine
         assert isinstance(machine, WatchedMachine)

@@ -1,4 +1,4 @@
-"""The keys, channels and scripts of these clients."""
+"""The keys, channels and scripts of the feeds workload."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from balsadb.kv.protocol.reply import KeyedReply, Pairs, Reply
 
 DATABASE: Final = 3
 OTHER_DATABASE: Final = 4
-"""Is exchanged with the first one now and then."""
+"""Occasionally swapped with DATABASE by SWAPDB."""
 CHANNEL: Final = b"news"
 FAMILY: Final = (b"f:s1", b"f:s2", b"f:s3")
-"""Keys that scripts alone write, and all of them to the same value."""
+"""Keys that only SCRIPT writes, always all with the same value, so that a partial run is visible."""
 FOLLOWED: Final = (*FAMILY, b"f:a", b"f:b", b"f:c")
 """All keys that begin with `f:`."""
 LISTS: Final = (b"l1", b"l2")
@@ -30,18 +30,18 @@ end
 redis.call('RPUSH', 'l1', ARGV[1])
 return 1
 """
-"""Writes ARGV[1] to all its keys, unless it fails before the key number ARGV[2]."""
+"""Writes ARGV[1] to all its keys, but runs the failing command ARGV[3] before key number ARGV[2]."""
 
 _MARK: Final = b"el:"
 
 
 def name_element(number: int) -> bytes:
-    """Return an element, or the text of a message. None comes twice."""
+    """Return the unique element or message with this number."""
     return b"%b%d" % (_MARK, number)
 
 
 def elements_in(reply: Reply) -> Iterator[bytes]:
-    """Yield the elements that a reply gives to its client."""
+    """Yield the generated elements that a reply contains."""
     if isinstance(reply, bytes):
         if reply.startswith(_MARK):
             yield reply

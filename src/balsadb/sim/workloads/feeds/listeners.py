@@ -1,6 +1,6 @@
-"""Subscribers at all nodes, who must hear the same messages in the same order, and each one once.
+"""Subscribers at all nodes, which must receive the same messages in the same order, each exactly once.
 
-The subscriptions are those of the server, and what they write to clients is read here.
+They use the server's production `Subscriptions`, whose output is parsed and checked here.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from balsadb.sim.workloads.visitor import Visitor
 
 WANTED: Final = ((Kind.CHANNEL, CHANNEL), (Kind.PATTERN, b"*"), (Kind.SHARD, CHANNEL))
 COMING_US_MAX: Final = (1, 100_000, 1_000_000)
-"""How long after a start, or after its last connection, one comes: some before the log is replayed."""
+"""Upper bounds for the delay before a subscriber (re)connects. Some arrive before the log is replayed."""
 
 
 class Listener:
-    """One connection."""
+    """One subscriber's connection."""
 
     __slots__ = ("client", "kind", "known", "name", "place", "server")
 
@@ -38,39 +38,41 @@ class Listener:
         self.kind = kind
         self.name = name
         self.known = known
-        """Up to this entry all was published before it came."""
+        """Entries up to this index were applied before the subscription, so their messages are not
+        expected.
+        """
         self.place = place
-        """Of the next message in the book that it may have to hear."""
+        """The position in `Book.messages` of the next message that this subscriber may have to receive."""
 
     def expects(self, index: Index, message: Publication) -> bool:
-        """Tell whether it has to hear what an entry has published."""
+        """Return whether the subscriber must receive a message that entry `index` published."""
         return index > self.known and self.concerns(message)
 
     def concerns(self, message: Publication) -> bool:
-        """Tell whether a message is for it."""
+        """Return whether a message matches the subscription."""
         if message.shard or self.kind is Kind.SHARD:
             return message.shard and self.kind is Kind.SHARD and message.channel == self.name
         return self.kind is Kind.PATTERN or message.channel == self.name
 
 
 class Listeners(Visitor):
-    """All subscribers; those of a node are gone with its process."""
+    """All subscribers. Those of a node disappear when its process ends."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random, book: Book) -> None:
         super().__init__(world, number, rng)
         self._book = book
         self._subscriptions: dict[NodeId, Subscriptions] = {}
         self._loaded: dict[NodeId, Index] = {}
-        """What each process has found committed in its log. That was published before it began."""
+        """Each process's commit index at startup. Messages up to there were published before it started."""
         self._listeners: dict[int, Listener] = {}
-        """By the number of the client."""
+        """The subscribers, by client id."""
         self._count = 0
 
     def begin(self) -> None:
-        """Do nothing: they come when a process starts."""
+        """Do nothing: subscribers connect when a process starts."""
 
     def started(self, server: ServerView) -> None:
-        """Send some to a process that has just started."""
+        """Schedule subscribers for a process that has just started."""
         assert server.replica is not None
         self._subscriptions[server.id] = Subscriptions(self._hear)
         self._loaded[server.id] = server.replica.node.commit_index
@@ -92,11 +94,11 @@ class Listeners(Visitor):
         self._subscriptions[server.id].subscribe(client, kind, [name])
 
     def at(self, server: NodeId) -> list[Listener]:
-        """Return those of a node."""
+        """Return the subscribers of a node."""
         return [listener for listener in self._listeners.values() if listener.server == server]
 
     def published(self, server: ServerView, messages: Sequence[Publication]) -> None:
-        """Let a node deliver messages, and see whether all are there."""
+        """Deliver messages to a node's subscribers, and check that none is missing."""
         self._subscriptions[server.id].publish(messages)
         for listener in self.at(server.id):
             self._check_heard(server, listener)
@@ -128,18 +130,18 @@ class Listeners(Visitor):
         return SafetyViolation("feeds", f"{who} {what}", servers=(listener.server,))
 
     def missed(self, server: ServerView) -> None:
-        """Let all go whose node has passed over messages; they come again."""
+        """Disconnect the subscribers of a node that has skipped messages, and let them subscribe again."""
         for listener in self.at(server.id):
             self._subscriptions[server.id].forget(listener.client)
             del self._listeners[listener.client.id]
             self._come(server, listener.kind, listener.name)
 
     def disconnected(self, server: NodeId) -> None:
-        """Forget those whose process has ended."""
+        """Forget the subscribers of a process that has ended."""
         self._listeners = {number: one for number, one in self._listeners.items() if one.server != server}
 
     def finish(self) -> None:
-        """Check that all have heard everything."""
+        """Check that every subscriber has received all its messages."""
         for listener in self._listeners.values():
             self._check_heard(self._world.servers[listener.server], listener)
 

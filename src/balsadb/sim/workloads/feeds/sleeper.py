@@ -1,4 +1,4 @@
-"""What clients have in common whose commands wait."""
+"""The base class of clients that send blocking commands."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from balsadb.sim.workloads.visitor import Visitor
 
 
 class Sleeper(Visitor):
-    """A client whose command may wait, and may be woken by CLIENT UNBLOCK."""
+    """A client whose command may block, and may be interrupted by CLIENT UNBLOCK."""
 
     woken = False
-    """True when that has ended the wait under way."""
+    """True if CLIENT UNBLOCK has interrupted the current command."""
 
     def wake(self) -> None:
-        """End the wait, unless something is on its way to the client."""
+        """Unblock the client, unless a result is already on its way to it."""
         server = self._world.servers.get(self.server)
         if self.request is None or server is None or server.replica is None or server.paused:
             return
@@ -21,8 +21,8 @@ class Sleeper(Visitor):
         server.wake()
 
     def wish(self, element: bytes) -> Command | None:
-        """Return what gives it something, or None when there is something already, or its time will end."""
+        """Return a write that unblocks this client, or None if it will be served or time out anyway."""
         raise NotImplementedError
 
     def withhold(self) -> None:
-        """Note that what was wished may not have been done."""
+        """Record that the write returned by `wish` may not have been executed."""

@@ -1,4 +1,4 @@
-"""Clients that wait until there is an element for them, each to be given to one of them alone."""
+"""Clients that block until an element is available. Each element must reach at most one of them."""
 
 from __future__ import annotations
 
@@ -18,35 +18,37 @@ from balsadb.sim.workloads.feeds.fixtures import DATABASE, GROUP, LISTS, SORTED_
 from balsadb.sim.workloads.feeds.sleeper import Sleeper
 
 TIMES_MS: Final = (0, 0, 20, 100, 700)
-"""How long they wait; 0 for ever."""
+"""Choices for the timeout; 0 blocks forever."""
 REFUSED: Final = (*DEFINITE, b"NOGROUP", b"UNBLOCKED")
-"""First words of answers that say that no element was taken."""
+"""The error codes that guarantee that no element was taken."""
 SERVED_MS_MAX: Final = 5_000
-"""A healed cluster gives a client an element that is there within this."""
+"""After the faults have ended, an available element must reach a blocked client within this time."""
 
 
 class Deliveries:
-    """Which elements have arrived, and how many may have been lost on the way."""
+    """Tracks which elements were delivered, and how many may have been lost with their replies."""
 
     def __init__(self, book: Book) -> None:
         self.book = book
         self._delivered: set[bytes] = set()
         self._lost: Counter[tuple[NodeId, int]] = Counter()
-        """By node and boot: commands that will never be answered, each of which may have taken an element."""
+        """By node and boot, the number of commands that will never be answered. Each may have taken an
+        element.
+        """
 
     def arrived(self, element: bytes, server: NodeId) -> None:
-        """Note what a client was given."""
+        """Check and record an element that a client has received."""
         if element not in self.book.taken or element in self._delivered:
             why = "a second time" if element in self._delivered else "and no command has taken it"
             raise SafetyViolation("feeds", f"server {server} gives {element!r} {why}", servers=(server,))
         self._delivered.add(element)
 
     def lost(self, origin: tuple[NodeId, int]) -> None:
-        """Note that a command has no answer."""
+        """Record a command that will never get a definite reply."""
         self._lost[origin] += 1
 
     def check(self) -> None:
-        """Check that no element was taken in vain from clients that were there to get it."""
+        """Check that every element taken was delivered, except for at most one per lost command."""
         missing = Counter(
             origin for element, origin in self.book.taken.items() if element not in self._delivered
         )
@@ -58,7 +60,7 @@ class Deliveries:
 
 
 class Waiter(Sleeper):
-    """One client that waits for elements."""
+    """A client that sends blocking pops and stream reads."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random, deliveries: Deliveries) -> None:
         super().__init__(world, number, rng)
@@ -67,14 +69,14 @@ class Waiter(Sleeper):
         self._timeout_ms = 0
         self._called_ms = 0
         self._offer: Command = []
-        """What brings an element to what it waits for, but for the element."""
+        """The command that adds an element to the awaited key, without the element itself."""
         self._offered = b""
-        """The last element that was brought for it when all clients were to stop."""
+        """The last element that was written to unblock this client at the end of the run."""
         self._since_ms = 0
-        """Since when something is there for it; 0 while there is nothing."""
+        """When an element became available to this blocked client; 0 while there is none."""
 
     def draw(self) -> Request:
-        """Return a command that waits."""
+        """Return a random blocking command."""
         rng = self._rng
         self._timeout_ms = timeout_ms = rng.choice(TIMES_MS)
         seconds = b"%.3f" % (timeout_ms / 1000)
@@ -104,7 +106,7 @@ class Waiter(Sleeper):
         super().submit(server, request)
 
     def judge(self, request: Request) -> None:
-        """Take an element, or see whether the wait had to end without one."""
+        """Check the reply: exactly one element, an expected error, or a justified timeout."""
         assert request.replies is not None
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
@@ -129,11 +131,11 @@ class Waiter(Sleeper):
         return f"a wait of {self._timeout_ms} ms at server {self.server} with {self._offer[0].decode()}"
 
     def lost(self, request: Request) -> None:
-        """Note that an element may have been taken in vain."""
+        """Record that the lost command may have taken an element."""
         self._deliveries.lost(self._origin)
 
     def wish(self, element: bytes) -> Command | None:
-        """Return what ends the wait, or None when something is there for it, or will end it."""
+        """Return a write that unblocks this client, or None if it will be served or time out anyway."""
         if self._timeout_ms:
             return None
         if not self._is_served():
@@ -146,16 +148,16 @@ class Waiter(Sleeper):
         return None
 
     def _is_served(self) -> bool:
-        """Tell whether there is an element that it has to get, or another client."""
+        """Return whether an element is available that this client or another one must receive."""
         key = self._offer[1]
-        if key == STREAM:  # it stays there when it was read
+        if key == STREAM:  # reading does not remove a stream entry
             return self._offered != b"" and self._offered not in self._deliveries.book.taken
         return self._world.reference.records(DATABASE, [key]) != [None]
 
     def withhold(self) -> None:
-        """Note that the element has not come, or need not have."""
+        """Record that the element written for this client may not have arrived."""
         self._offered = b""
 
     def finish(self) -> None:
-        """Take stock at the end of a run."""
+        """Check at the end of a run that no elements were lost."""
         self._deliveries.check()

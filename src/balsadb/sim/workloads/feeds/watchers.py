@@ -1,6 +1,6 @@
-"""Clients that follow the keys with a prefix, and go on at another node with the revision that they have.
+"""Clients that follow a key prefix with CHANGES, and resume at other nodes from their last revision.
 
-What they hear, played on what they know, must give at each revision exactly what the keys held then.
+Applying the received changes to a client's copy must give exactly the keys' contents at each revision.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from balsadb.sim.workloads.feeds.sleeper import Sleeper
 
 PREFIXES: Final = (b"", b"f:", b"f:s")
 TIMES_MS: Final = (0, 30, 200)
-"""How long they wait for a change; 0 for ever."""
+"""Choices for the timeout of CHANGES BLOCK; 0 blocks forever."""
 STAYING: Final = 0.6
-"""Probability that one goes on at the same node."""
+"""Probability that a client sends its next request to the same node."""
 TOLD_MS_MAX: Final = 5_000
-"""A healed cluster tells a client of a change within this."""
+"""After the faults have ended, a client must learn of a change within this time."""
 LATE: Final = 0.2
-"""Probability that one goes on from where it was long ago."""
+"""Probability that a client rewinds to a random earlier revision."""
 _COMPACTED: Final = re.compile(rb"COMPACTED changes are kept from revision (\d+) on: .*")
 
 
 class Watcher(Sleeper):
-    """One client that follows keys."""
+    """A client that follows changes to the keys with a prefix."""
 
     def __init__(
         self, world: WorldView, number: int, rng: random.Random, book: Book, history_bytes_max: int
@@ -45,19 +45,21 @@ class Watcher(Sleeper):
         super().__init__(world, number, rng)
         self._book = book
         self._whole = history_bytes_max == HISTORY_BYTES_MAX
-        """True when nodes have room for all changes."""
+        """True if the nodes' change history is large enough for the whole run."""
         self._prefix = rng.choice(PREFIXES)
         self._revision: Index | None = None
         self._contents: Contents = {}
         self._start = 0
-        """Which start of the server it has asked."""
+        """The server's start count when the request was sent, which identifies its process."""
         self._refused: Index = 0
-        """What that start has refused as too old, or would refuse: all revisions before this one."""
+        """The oldest revision that this process has reported as available. It must reject all
+        earlier ones.
+        """
         self._late_ms = 0
-        """When something was first there that it had not heard."""
+        """When a change that the client has not received was first noticed; 0 if there is none."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Stay for a while, above all where something was refused."""
+        """Prefer the same server, and always stay after a COMPACTED error, to check that it is consistent."""
         own = next((s for s in servers if s.id == self.server and s.starts == self._start), None)
         if own is not None and (self._refused or self._rng.random() < STAYING):
             return own
@@ -65,7 +67,7 @@ class Watcher(Sleeper):
         return self._rng.choice(servers)
 
     def draw(self) -> Request:
-        """Return the question for what has come since."""
+        """Return a CHANGES request for everything after the client's revision."""
         if self._revision is not None and not self._refused and self._rng.random() < LATE:
             self._revision = self._rng.randint(min(self._revision, self._book.kept_from), self._revision)
             self._contents = self._known(self._revision)
@@ -78,12 +80,12 @@ class Watcher(Sleeper):
         return request
 
     def submit(self, server: ServerView, request: Request) -> None:
-        """Send the question."""
+        """Send the request, and remember which process got it."""
         self._start, self._late_ms = server.starts, 0
         super().submit(server, request)
 
     def judge(self, request: Request) -> None:
-        """Play the changes, or begin anew when they are not kept any more."""
+        """Apply and check the changes, or start over if they have been compacted."""
         assert request.replies is not None
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
@@ -115,7 +117,7 @@ class Watcher(Sleeper):
                 raise self._violation(f"hears of revision {index} between {last} and {reached}")
             last = index
             assert isinstance(kind, Status)
-            if key is None:  # all keys may be others, so a client reads them again
+            if key is None:  # any key may have changed, so the client rereads them all
                 self._contents = self._known(index)
             elif not key.startswith(self._prefix):
                 raise self._violation(f"hears of {key!r}")
@@ -131,7 +133,9 @@ class Watcher(Sleeper):
         return {key: held for key, held in self._book.at(index).items() if key.startswith(self._prefix)}
 
     def _begin_anew(self, oldest: Index) -> None:
-        """Go on from the oldest revision that is said to be kept, or see whether one before it is refused."""
+        """Check a COMPACTED error. Then resume at `oldest`, or just before it to test that this is
+        rejected.
+        """
         replica = self._world.servers[self.server].replica
         assert replica is not None
         machine = replica.machine
@@ -150,7 +154,7 @@ class Watcher(Sleeper):
         return SafetyViolation("feeds", f"{told} {what}", servers=(self.server,))
 
     def wish(self, element: bytes) -> Command | None:
-        """Return what ends the wait, or None when there is something that it has not heard."""
+        """Return a write that unblocks this client, or None if a change is already waiting for it."""
         now_ms = self._world.scheduler.now_ms
         if self._revision is None or self._contents == self._known(self._book.newest_change):
             self._late_ms = 0

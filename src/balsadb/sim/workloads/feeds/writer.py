@@ -1,6 +1,6 @@
-"""The client that does what the others wait for: it pushes, publishes, and changes followed keys.
+"""The producer of the feeds workload: it pushes elements, publishes messages and changes followed keys.
 
-A part of its transactions and scripts must fail. Of what they have done until then nothing may ever be seen.
+Some of its transactions and scripts fail on purpose. Their partial effects must never become visible.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ from balsadb.sim.workloads.feeds.sleeper import Sleeper
 from balsadb.sim.workloads.visitor import Visitor
 
 EVENTS: Final = b"Kgxd"
-"""Keyspace events of general commands and expired keys; with `d`, or nodes would keep no changes any more."""
+"""Keyspace notifications for generic commands and expiry, plus `d`, without which nodes record no changes."""
 QUICK_US: Final = 40_000
-"""A server that answers within this is asked again, so that much is written also while others lag behind."""
+"""The writer stays with a server that replies within this time, so it keeps writing while others lag."""
 LEAVING: Final = 0.05
-"""Probability that another one is asked all the same."""
+"""Probability of switching servers despite a fast reply."""
 WAKING: Final = 0.2
-"""Probability that something written ends the wait of a client, to whom it may be on its way."""
+"""Probability of unblocking a client right after a write, which races with the delivery of an element."""
 SWEEPS: Final = 0.01
-"""Probability of a command after which all keys are others."""
+"""Probability of a FLUSHDB or SWAPDB."""
 
 
 class Writer(Visitor):
-    """One client that writes."""
+    """A client that writes what the other clients wait for."""
 
     def __init__(
         self,
@@ -60,16 +60,16 @@ class Writer(Visitor):
         self._listeners = listeners
         self._others = others
         self._events = rng.random() < 0.5
-        """Whether clients want to hear of all that happens to keys."""
+        """Whether keyspace notifications are still to be enabled in this run."""
         self._sent_us = 0
         self._quick = False
-        """Whether the last answer came soon."""
+        """Whether the last reply came within QUICK_US."""
         self._elements: list[bytes] = []
-        """In the request under way."""
+        """The elements in the request in flight."""
         self._undone: list[bytes] = []
-        """All that was certainly not done."""
+        """The elements of all requests that definitely failed."""
         self._served: Sleeper | None = None
-        """For whom the request under way is, once all are to stop."""
+        """The client that the request in flight is meant to unblock at the end of the run."""
 
     def _element(self) -> bytes:
         self._book.elements += 1
@@ -77,7 +77,7 @@ class Writer(Visitor):
         return self._elements[-1]
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Stay where answers come soon."""
+        """Prefer the same server if its last reply was fast."""
         own = next((server for server in servers if server.id == self.server), None)
         self._sent_us = self._world.scheduler.now_us
         if own is not None and self._quick and self._rng.random() > LEAVING:
@@ -106,7 +106,7 @@ class Writer(Visitor):
             case 0:
                 return self._request([[b"ZADD", SORTED_SET, b"%d" % self._rng.randrange(9), self._element()]])
             case 1:
-                group = [b"XGROUP", b"CREATE", STREAM, GROUP, b"$", b"MKSTREAM"]  # refused when it is there
+                group = [b"XGROUP", b"CREATE", STREAM, GROUP, b"$", b"MKSTREAM"]  # fails if the group exists
                 return self._request([group, [b"XADD", STREAM, b"*", b"e", self._element()]])
             case _:
                 some = [self._element() for _ in range(self._rng.choice((1, 1, 3)))]
@@ -117,14 +117,14 @@ class Writer(Visitor):
         return self._request([[self._rng.choice((b"PUBLISH", b"SPUBLISH")), CHANNEL, self._element()]])
 
     def _transact(self) -> Request:
-        """Do three things at once; one time in two a key is not what it was, and nothing is done."""
+        """Return a transaction of three writes. Half of them have a stale WATCH and must do nothing."""
         watched = [b"f:a", b"7:7"] if self._rng.random() < 0.5 else []
         commands = [[EXEC, b"3", *watched], [b"PUBLISH", CHANNEL, self._element()]]
         commands += [[b"SET", b"f:a", self._element()], [b"RPUSH", LISTS[0], self._element()]]
         return self._request(commands, answers=1)
 
     def _run(self) -> Request:
-        """Run a script that fails at its first, second or third key, or not at all."""
+        """Return a script that fails at its first, second or third key, or not at all."""
         last = self._rng.choice((b"1", b"2", b"3", b"9", b"9"))
         failing = self._rng.choice((b"LPUSH", b"NONSENSE", b"SUBSCRIBE"))
         return self._request([[b"EVAL", SCRIPT, b"3", *FAMILY, self._element(), last, failing]])
@@ -147,7 +147,7 @@ class Writer(Visitor):
     # ------------------------------------------------------------------- answers
 
     def judge(self, request: Request) -> None:
-        """See whether what was refused has left something, and whether a message has got where it had to."""
+        """Check that a failed write left no trace, and that PUBLISH counted its receivers correctly."""
         assert request.replies is not None
         self._quick = self._world.scheduler.now_us < self._sent_us + QUICK_US
         if not self.stopped and self._rng.random() < WAKING:
@@ -166,7 +166,7 @@ class Writer(Visitor):
                 raise SafetyViolation("feeds", what, servers=(self.server,))
 
     def lost(self, request: Request) -> None:
-        """Note that it need not have been done."""
+        """Record that the lost request may not have been executed."""
         self._withhold()
 
     def _withhold(self) -> None:
@@ -174,13 +174,13 @@ class Writer(Visitor):
             self._served.withhold()
 
     def finish(self) -> None:
-        """Check that nothing was seen of what was not done."""
+        """Check that no element of a failed request has become visible."""
         for element in self._undone:
             if element in self._book.seen:
                 raise SafetyViolation("feeds", f"{element!r} was refused, and clients could see it")
 
     def rest(self) -> None:
-        """Give something to each client that would wait for ever."""
+        """At the end of a run, write something for each client that would otherwise block forever."""
         waiting = [client for client in self._others if client.request is not None]
         servers = self.reachable()
         for client in waiting if servers else ():
