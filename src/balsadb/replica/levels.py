@@ -8,6 +8,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, UNSHARED
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.wrappers import inner_name
 from balsadb.raft.types import NodeId
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
@@ -20,8 +21,8 @@ def _needed(request: Request) -> int:
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
         command = lookup(argv[0]) if argv else None
-        if command is not None and command.name == b"ONCE" and len(argv) > 4:
-            command = lookup(argv[4])
+        if command is not None and command.name == b"ONCE":
+            command = lookup(inner_name(argv))
         if command is not None and command.level >= TYPES:
             needed = max(needed, TYPES if command.level == UNSHARED else command.level)
     return needed

@@ -7,8 +7,8 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
-from balsadb.kv.state.session_record import ONCE_ARGUMENTS
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
 
 ANY_KIND: Final = -1
@@ -36,14 +36,14 @@ class BlockedOn:
         """True inside a ONCE, whose session stores any reply, including a timeout."""
 
 
-def awaited_by(argv: Sequence[bytes], database: int) -> BlockedOn:
+def awaited_by(argv: list[bytes], database: int) -> BlockedOn:
     """Return what a command is blocked on, looking through ONCE and ACL.AS."""
     if argv[0] == RUN_AS:
-        return awaited_by(argv[RUN_AS_ARGUMENTS:], int(argv[3]))
+        return awaited_by(unwrap_run_as(argv), run_as_database(argv))
     command = lookup(argv[0])
     assert command is not None
     if command.name != b"ONCE":
         return BlockedOn(command, argv, database)
-    awaited = awaited_by(argv[ONCE_ARGUMENTS:], database)
+    awaited = awaited_by(unwrap_once(argv), database)
     awaited.once = True
     return awaited

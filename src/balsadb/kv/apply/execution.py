@@ -19,7 +19,7 @@ from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ah
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
@@ -51,9 +51,10 @@ from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, READS_BYTES_MAX, REPLY_
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.faults import ALL_COMMANDS, Fault
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import ONCE_ARGUMENTS, CommandRecord, checksum_of
+from balsadb.kv.state.session_record import CommandRecord, checksum_of
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.databases import DATABASES
 
@@ -205,7 +206,7 @@ def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -
     if name == ONCE_EXEC and isinstance(reply, list):
         return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
     once = len(name) == len(ONCE) and name.upper() == ONCE
-    return _withhold(account, commands[0][ONCE_ARGUMENTS:], reply) if once else reply
+    return _withhold(account, unwrap_once(commands[0]), reply) if once else reply
 
 
 def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
@@ -302,8 +303,8 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
         last += len(commands) if count is None else count
         if argv[0] == ONCE_EXEC and count is not None:
             note = CommandRecord(checksum_of(commands[position + 1 : last + 1]))
-    elif len(argv) > ONCE_ARGUMENTS and lookup(argv[0]) is _ONCE:
-        note = CommandRecord(checksum_of(argv[ONCE_ARGUMENTS:]))
+    elif (inner := unwrap_once(argv)) is not argv:
+        note = CommandRecord(checksum_of(inner))
     reply: Reply = refusal
     if note is not None and _skips(space, position) == 1:
         attempt = Attempt(note)
@@ -325,10 +326,11 @@ def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
 
 def name_of(argv: list[bytes]) -> str:
     """Return a command's name for diagnostics. It comes from the table and never from client input."""
+    inner = unwrap_once(unwrap_run_as(argv))
+    if inner is not argv:
+        return name_of(inner)
     word = argv[0] if argv else b""
     command = lookup(word)
-    if word == RUN_AS or (command is _ONCE and len(argv) > ONCE_ARGUMENTS):
-        return name_of(argv[RUN_AS_ARGUMENTS if word == RUN_AS else ONCE_ARGUMENTS :])
     if command is not None:
         return command.name.decode()
     return "EXEC" if word in _HEADERS else word.decode() if word in LOGGED else "unknown"
@@ -456,8 +458,8 @@ def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
         if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
             continue  # the common case, which needs no lookup
         command = lookup(argv[0]) if argv else None
-        if command is _ONCE and len(argv) > ONCE_ARGUMENTS:
-            argv = argv[ONCE_ARGUMENTS:]
+        if command is _ONCE:
+            argv = unwrap_once(argv)
             command = lookup(argv[0])
         if command is not None and command.group == _SCRIPTING and scripting.takes_long(space, command, argv):
             return True
@@ -514,11 +516,11 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     """ACL.AS name born database command [argument ...]: read with the user's current permissions (rule
     S7)."""
     account = space.users.find(argv[1], int(argv[2]))
-    command = argv[RUN_AS_ARGUMENTS:]
+    command = unwrap_run_as(argv)
     refusal = None if account is None else account.refuse(command)
     if refusal is not None:
         return refusal
-    space.select(int(argv[3]))
+    space.select(run_as_database(argv))
     space.asker = account  # a script's commands are checked one by one as they run
     reply = run_read(space, command)
     space.asker = None
@@ -559,7 +561,7 @@ for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
     if _name in READS:
         _handler, _least, _most = READS[_name]
         READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
-READS[RUN_AS] = _read_as, RUN_AS_ARGUMENTS + 1, _ANY_COUNT
+READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, _ANY_COUNT
 
 
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:

@@ -18,9 +18,10 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.page_prefetch import missing_pages
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
@@ -65,13 +66,7 @@ _LOOKING: Final = {
 }
 
 
-def _inner(argv: Sequence[bytes]) -> Sequence[bytes]:
-    """Return the command inside of a ONCE, or the command itself."""
-    found = lookup(argv[0]) if argv else None
-    return argv[4:] if found is not None and found.name == b"ONCE" else argv
-
-
-def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
+def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
     """Return the keys whose records a command needs. With `blind`, omit those that it only overwrites."""
     if not argv:
         return ()
@@ -83,7 +78,8 @@ def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
     if command is None:
         found = lookup(argv[0])
         if found is not None and found.name == b"ONCE":
-            return _keys(argv[4:], blind)
+            inner = unwrap_once(argv)
+            return () if inner is argv else _keys(inner, blind)
         if found is None or not _looks(found):
             return ()
         command = found
@@ -95,18 +91,20 @@ def _keys(argv: Sequence[bytes], blind: bool) -> Iterable[bytes]:
     return argv[command.first_key : last + 1 : command.step]
 
 
-def _need(argv: Sequence[bytes]) -> Need:
+def _need(argv: list[bytes]) -> Need:
     """Return how much of its keys' records a command needs."""
-    command = _LOOKING.get(argv[0]) or lookup(_inner(argv)[0])
+    command = _LOOKING.get(argv[0]) or lookup(unwrap_once(argv)[0])
     if argv[0] in (EXEC, ONCE_EXEC) or command is None or command.name in _WITHOUT_VALUES:
         return _HEADER
     if command.name == b"SET":
-        return _VALUE if any(word[:5].upper() in _WITH_OLD_VALUE for word in _inner(argv)[3:]) else _HEADER
+        return (
+            _VALUE if any(word[:5].upper() in _WITH_OLD_VALUE for word in unwrap_once(argv)[3:]) else _HEADER
+        )
     return _UNKNOWN if command.group == b"scripting" else _VALUE
 
 
 def cold_names(
-    space: Keyspace, commands: Iterable[Sequence[bytes]], database: int = 0, needs: Needs | None = None
+    space: Keyspace, commands: Iterable[list[bytes]], database: int = 0, needs: Needs | None = None
 ) -> list[bytes]:
     """Return the names of the uncached records that commands need, possibly with duplicates.
 
@@ -131,11 +129,11 @@ def cold_names(
     return found
 
 
-def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tuple[list[bytes], Need]:
+def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[list[bytes], Need]:
     store = space.store
     chosen = database
     if argv and argv[0] == RUN_AS:
-        chosen, argv = int(argv[3]), argv[RUN_AS_ARGUMENTS:]
+        chosen, argv = run_as_database(argv), unwrap_run_as(argv)
     space.select(chosen)
     names = [space.name(key) for key in _keys(argv, space.is_plain)]
     missing = [name for name in names if not store.is_resident(name)]
@@ -147,12 +145,12 @@ def _cold_names_of(space: Keyspace, argv: Sequence[bytes], database: int) -> tup
     return missing, need
 
 
-def _missing_pages(space: Keyspace, names: list[bytes], argv: Sequence[bytes]) -> list[bytes]:
+def _missing_pages(space: Keyspace, names: list[bytes], argv: list[bytes]) -> list[bytes]:
     """Return the next uncached pages that a command needs, given that its keys' records are cached."""
     for name in names:
         value = space.store.known(name)
         if isinstance(value, Collection) and value.pages:
-            command = list(_inner(argv))
+            command = list(unwrap_once(argv))
             pages = missing_pages(space, value, command) if len(names) == 1 else None
             if pages is None:
                 page = _first_missing(space, command)

@@ -11,11 +11,12 @@ from typing import Final
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.commands.local import local
 from balsadb.kv.commands.spec import Command, Kind
-from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import INVALID_CURSOR, NOT_AN_INTEGER, PATTERN_TOO_LONG, SYNTAX_ERROR
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
 
@@ -148,7 +149,7 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     """Return the start and the length of the key range that a SCAN or KEYS reads; None for other commands."""
     database = 0
     if argv and argv[0] == RUN_AS:
-        database, argv = int(argv[RUN_AS_ARGUMENTS - 1]), argv[RUN_AS_ARGUMENTS:]
+        database, argv = run_as_database(argv), unwrap_run_as(argv)
     if len(argv) < 2 or len(argv[0]) > len(b"SCAN"):
         return None
     match argv[0].upper():

@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.local import sub
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
-from balsadb.kv.protocol.batch import EXEC, ONCE
+from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import (
     BAD_NONCE,
     BAD_SEQUENCE,
@@ -26,8 +26,9 @@ from balsadb.kv.protocol.limits import (
 )
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Blocked, ErrorReply, Reply, Status
+from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import ONCE_ARGUMENTS, CommandRecord
+from balsadb.kv.state.session_record import CommandRecord
 from balsadb.kv.state.sessions import Session
 
 LAST: Final = b"!"
@@ -84,7 +85,7 @@ class Attempt:
 
 def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """ONCE id sequence ack command [argument ...]."""
-    command = argv[ONCE_ARGUMENTS:]
+    command = unwrap_once(argv)
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
         return EXEC_WITHOUT_MULTI  # after a MULTI the frontend would have sent ONCE_EXEC instead
     attempt = Attempt(space.sessions.newest.note(space.position))
@@ -94,9 +95,9 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
     """Return the final attempt of a blocked ONCE that has timed out; None if the command is not a ONCE."""
-    if len(argv[0]) != len(ONCE) or argv[0].upper() != ONCE:
+    if not is_once(argv[0]):
         return None
-    return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *argv[ONCE_ARGUMENTS:]]
+    return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *unwrap_once(argv)]
 
 
 def session(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -44,8 +44,6 @@ ONCE_EXEC: Final = b"ONCE.EXEC"
 RUN_AS: Final = b"ACL.AS"
 """The wrapper of a read by a user other than `default`, or outside database 0: `ACL.AS name born database
 command [argument ...]`. It never appears in the log."""
-RUN_AS_ARGUMENTS: Final = 4
-"""Number of arguments before the command that `RUN_AS` wraps."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()

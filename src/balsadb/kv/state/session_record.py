@@ -16,13 +16,12 @@ import msgspec
 
 from balsadb.kv.protocol.batch import decode_batch
 from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.util.compiled import mypyc_attr
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-ONCE_ARGUMENTS: Final = 4
-"""Number of arguments before the wrapped command: ONCE, id, sequence and ack."""
 ENTRIES_MAX: Final = 16
 """Number of earlier entries whose payloads are retained for their records."""
 ENTRIES_BYTES_MAX: Final = 1024 * 1024
@@ -61,7 +60,7 @@ class Source:
             batch = decode_batch(self.payload)
             assert batch is not None, "it ran"
             commands = self._commands = batch.commands
-        return commands[position][ONCE_ARGUMENTS:]
+        return unwrap_once(commands[position])
 
 
 @mypyc_attr(acyclic=True)  # or the garbage collector would traverse up to a million of them

@@ -7,9 +7,9 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
-from balsadb.kv.state.session_record import ONCE_ARGUMENTS
+from balsadb.kv.protocol.wrappers import inner_name
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState, TrackingState
@@ -110,7 +110,7 @@ class CommandGroup:
 
     def take(self, command: Command, argv: list[bytes]) -> None:
         """Add a command that the replica answers."""
-        inner = lookup(argv[ONCE_ARGUMENTS]) if command is _ONCE else command
+        inner = lookup(inner_name(argv)) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
             # A script may take long, so other clients are served between two.
             self.scripts = self.ended = True
@@ -218,5 +218,5 @@ def names_of(request: Request) -> list[bytes]:
 
 def _name(argv: list[bytes]) -> bytes:
     """Return a command's name as ACL rules know it (`kv.apply.acl`)."""
-    name = argv[RUN_AS_ARGUMENTS] if argv[0] == RUN_AS else argv[0]
+    name = inner_name(argv) if argv[0] == RUN_AS else argv[0]
     return b"ACL" if name.startswith(b"ACL.") else name

@@ -20,6 +20,7 @@ from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
@@ -131,9 +132,9 @@ class Dispatcher:
                 transactions.current is not None and command.name not in _ENDING
             ):
                 transactions.take(group, command, argv)
-            elif command is _ONCE and argv[4] not in INSIDE and (refusal := _refuse_once(argv)) is not None:
+            elif command is _ONCE and (refusal := _refuse_once(argv)) is not None:
                 transactions.refuse(group, refusal, argv)
-            elif command.waits or (command is _ONCE and argv[4] in _BLOCKING):
+            elif command.waits or (command is _ONCE and inner_name(argv) in _BLOCKING):
                 self._wait(group, command, argv)
             elif command.subcommands and self._needs_node(command, argv):
                 self._local(group, command, argv)
@@ -346,6 +347,9 @@ def _refuse_once(argv: list[bytes]) -> ErrorReply | None:
 
     An unknown inner command might be a password, which must not be logged.
     """
-    if len(argv[4]) == len(EXEC) and argv[4].upper() == EXEC:
+    name = inner_name(argv)
+    if name in INSIDE:
+        return None
+    if len(name) == len(EXEC) and name.upper() == EXEC:
         return EXEC_WITHOUT_MULTI
-    return refuse_once(argv[4:])
+    return refuse_once(unwrap_once(argv))

@@ -8,10 +8,11 @@ from typing import Final
 
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
-from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
+from balsadb.kv.commands.table import COMMANDS, Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
+from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import events_of
 from balsadb.server.clients.commands.view import NodeView
@@ -23,7 +24,6 @@ from balsadb.server.telemetry.counters import CommandCounts
 # Cached here: looking up an enum member costs as much as counting a command.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
-_ONCE: Final = COMMANDS[b"ONCE"]
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 
 QUEUED_COMMANDS_MAX: Final = 65_536
@@ -115,10 +115,10 @@ class Transactions:
 
     def refuse(self, group: CommandGroup, refusal: ErrorReply, argv: list[bytes]) -> None:
         """Answer a command with an error. This fails an open MULTI, and ends it if the command was EXEC."""
-        if _is_exec(argv) or (lookup(argv[0]) is _ONCE and _is_exec(argv[4:])):
+        if _is_exec(unwrap_once(argv)):
             # Otherwise a client that ignores errors would keep queueing commands that it expects to run.
             self.end()
-            if lookup(argv[0]) is not _ONCE:  # Redis' wording
+            if not is_once(argv[0]):  # Redis' wording
                 why = refusal.text.removeprefix(b"ERR ")
                 refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
@@ -187,7 +187,7 @@ class Transactions:
 
     def _once(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """End a MULTI with `ONCE id sequence ack EXEC`, the only ONCE allowed inside one (rule S2)."""
-        if len(argv) != 5 or argv[4].upper() != EXEC:
+        if len(argv) != 5 or not _is_exec(unwrap_once(argv)):
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
         transaction, changed = self.current, self._changed

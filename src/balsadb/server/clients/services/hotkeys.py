@@ -13,7 +13,7 @@ from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.errors import USES_NOT_COUNTED
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.state.session_record import ONCE_ARGUMENTS
+from balsadb.kv.protocol.wrappers import unwrap_once
 
 KEYS_MAX: Final = 10_000
 """Keys per generation. A count is dropped when its key is not accessed for a whole generation."""
@@ -36,11 +36,9 @@ class KeyFrequency:
 
     def count(self, database: int, commands: Sequence[list[bytes]]) -> None:
         """Count the key accesses of a client's commands."""
-        for argv in commands:
+        for sent in commands:
+            argv = unwrap_once(sent)
             command = lookup(argv[0])
-            if command is not None and command.name == b"ONCE" and len(argv) > ONCE_ARGUMENTS:
-                argv = argv[ONCE_ARGUMENTS:]
-                command = lookup(argv[0])
             if command is None or command.name in _NOT_COUNTED or not command.check_arity(len(argv)):
                 continue
             for place in key_places(command.specs, argv):

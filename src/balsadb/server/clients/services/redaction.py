@@ -10,17 +10,18 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, RUN_AS_ARGUMENTS
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.wrappers import unwrap_run_as
 from balsadb.server.telemetry.counters import ASKED_AS
 
 REDACTED: Final = b"(redacted)"
 
 
-def disclose(argv: Sequence[bytes]) -> list[bytes] | None:
+def disclose(argv: list[bytes]) -> list[bytes] | None:
     """Return a command as its client sent it, with passwords redacted. None for an invalid command, which
     might be a password."""
-    words = [*argv[RUN_AS_ARGUMENTS:]] if argv[0] == RUN_AS else [*argv]
+    words = unwrap_run_as(argv)
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]

@@ -94,7 +94,7 @@ class SlowLog:
             if (sender := senders[id(argv)]) is not None:
                 self.add(sender, argv, took_ns)
 
-    def add(self, client: ClientState, argv: Sequence[bytes], took_ns: int) -> None:
+    def add(self, client: ClientState, argv: list[bytes], took_ns: int) -> None:
         """Log a client's command if it reached the threshold."""
         words = disclose(argv) if took_ns >= self.limit_ns else None
         if words is None or not self.entries_max:

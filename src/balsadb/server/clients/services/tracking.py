@@ -13,9 +13,9 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import RUN_AS, RUN_AS_ARGUMENTS
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Push, Reply
+from balsadb.kv.protocol.wrappers import unwrap_run_as
 from balsadb.raft.types import Index
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
@@ -210,7 +210,7 @@ def _writer(change: Touched) -> ClientState | None:
 def keys_read(request: Request) -> Iterator[bytes]:
     """Yield the keys that a request's commands have read without changing them."""
     for argv in [*request.commands, *[argv for _, argv in request.reads]]:
-        words = argv[RUN_AS_ARGUMENTS:] if argv[0] == RUN_AS else argv
+        words = unwrap_run_as(argv)
         command = lookup(words[0])
         if command is None or command.kind is not Kind.READ or command.group == b"scripting":
             continue  # scripts need not read the keys that they are given

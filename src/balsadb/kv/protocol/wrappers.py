@@ -1,0 +1,46 @@
+"""The two commands that wrap another one, and how to get at the command inside.
+
+    ONCE id sequence ack command [argument ...]         runs a command exactly once in a session
+    ACL.AS name born database command [argument ...]    runs a read as a user, in a database
+
+They have a function each because they are trusted differently. Clients send ONCE, in any letter case. Only
+the node itself makes an ACL.AS: in a client's input or in the log it is an unknown command, and must not be
+unwrapped.
+
+The `unwrap` functions return `argv` itself, not a copy, if it is not wrapped. Code that every command passes
+through tests the name first, to save the call.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.protocol.batch import ONCE, RUN_AS
+
+HEADER_ARGUMENTS: Final = 4
+"""Arguments before the inner command, in either wrapper."""
+
+
+def is_once(name: bytes) -> bool:
+    """Return whether a command name is ONCE, in any letter case."""
+    return name == ONCE or (len(name) == len(ONCE) and name.upper() == ONCE)
+
+
+def unwrap_once(argv: list[bytes]) -> list[bytes]:
+    """Return the command inside a ONCE; `argv` itself for any other command, or a ONCE without one."""
+    return argv[HEADER_ARGUMENTS:] if len(argv) > HEADER_ARGUMENTS and is_once(argv[0]) else argv
+
+
+def unwrap_run_as(argv: list[bytes]) -> list[bytes]:
+    """Return the command inside an ACL.AS; `argv` itself for any other command."""
+    return argv[HEADER_ARGUMENTS:] if argv and argv[0] == RUN_AS else argv
+
+
+def inner_name(argv: list[bytes]) -> bytes:
+    """Return the name of the command inside a wrapper without copying it; empty if there is none."""
+    return argv[HEADER_ARGUMENTS] if len(argv) > HEADER_ARGUMENTS else b""
+
+
+def run_as_database(argv: list[bytes]) -> int:
+    """Return the database that an ACL.AS names."""
+    return int(argv[3])
