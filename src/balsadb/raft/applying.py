@@ -1,7 +1,7 @@
 """Handing committed entries out to the state machine, each once and in order (Raft paper, 5.3).
 
-Entries that left the memory cache - after a restart, or when applying lags - are asked back from the WAL
-(rule B2). They are committed, so nothing can replace them while they are read.
+Entries that are no longer cached, after a restart or when applying lags, are read back from the WAL (rule
+B2). They are committed, so nothing can replace them during the read.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def take(core: Core) -> tuple[Entry, ...]:
 def fetched(core: Core, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
     """Take entries that were read back in order to be applied."""
     if fetch != core.apply_fetch or core.apply_fetched:
-        # The wish was given up when an installed state took the place of what they would have made.
+        # The fetch was abandoned because a snapshot replaced the state in the meantime.
         return
     expected = core.handed_index
     for entry in entries:
@@ -61,7 +61,7 @@ def fetched(core: Core, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
 
 
 def applied(core: Core, index: Index) -> None:
-    """Note how far the state machine is."""
+    """Record that the state machine has applied the entries up to `index`."""
     log = core.log
     if not log.applied_index <= index <= core.handed_index:
         raise InvariantError(
@@ -75,7 +75,7 @@ def applied(core: Core, index: Index) -> None:
 
 
 def rewind(core: Core, index: Index) -> None:
-    """Hand out the entries behind `index` once more: the state machine has gone back there (rule S9)."""
+    """Hand out the entries after `index` again, because the state machine was rolled back (rule S9)."""
     log = core.log
     if not log.base_index <= index <= log.applied_index:
         raise InvariantError(

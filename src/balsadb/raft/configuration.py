@@ -24,10 +24,10 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def fingerprint(configuration: Configuration) -> int:
-    """Return a number by which two nodes know whether they speak of the same configuration.
+    """Return a checksum by which two nodes can tell whether they mean the same configuration.
 
-    The index of its entry would not do: a node that began with a state does not know it. No configuration
-    comes twice, but for a client address that moves there and back, since removed ids stay in it.
+    The entry's index would not do, since a node that started from a snapshot does not know it. Removed ids
+    stay in the configuration, so none recurs, unless a client address changes and changes back.
     """
     return int(google_crc32c.value(encode_configuration(configuration)))
 
@@ -72,7 +72,7 @@ def change_fault(old: Configuration, new: Configuration) -> str | None:
 
 
 class ConfigurationLog:
-    """The configurations of all uncommitted entries, over the newest committed one."""
+    """The newest committed configuration, followed by those of all uncommitted entries."""
 
     __slots__ = ("_steps", "current", "gone", "index")
 
@@ -80,7 +80,7 @@ class ConfigurationLog:
         """Begin with the configuration in force at `index` (0: the initial one)."""
         self._steps: list[tuple[Index, Configuration]] = [(index, configuration)]
         self.current = configuration
-        """In force now."""
+        """The configuration in force."""
         self.index = index
         """Index of the entry that brought `current`."""
         self.gone = configuration.removed
@@ -94,9 +94,9 @@ class ConfigurationLog:
         self.current, self.index = configuration, index
 
     def rebase(self, index: Index, configuration: Configuration) -> None:
-        """Take the configuration inside an installed state of `index`, behind which the log is kept.
+        """Restart from the configuration of a snapshot at `index`, keeping those of later entries.
 
-        Nothing of before counts any more: a node that had lost its state may not have known of it at all.
+        Earlier configurations are dropped: a node that had lost its state may never have known them.
         """
         later = [step for step in self._steps if step[0] > index]
         self._steps = [(index, configuration), *later]
@@ -122,14 +122,14 @@ class ConfigurationLog:
     def may_vote(self, node: NodeId) -> bool:
         """Tell whether `node` votes in the configuration in force, or in one that might come back.
 
-        A leader may append the configuration that removes it and crash; the entry then lies on it alone. No
-        other node has a log that long, so none gets its vote: it must campaign itself until that
-        configuration is committed (thesis 4.2.2).
+        A leader may append the configuration that removes it and then crash, as the only node with that
+        entry. It won't vote for a shorter log, so it must be able to campaign itself until that configuration
+        is committed (thesis 4.2.2).
         """
         return any(configuration.is_voter(node) for _, configuration in self._steps)
 
     def committed(self, commit: Index) -> None:
-        """Forget what can't be returned to any more, because a newer configuration is committed."""
+        """Drop the configurations that a newer committed one has superseded."""
         steps = self._steps
         while len(steps) > 1 and steps[1][0] <= commit:
             del steps[0]

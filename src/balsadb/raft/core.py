@@ -45,63 +45,68 @@ class Core:
         self.random = random
         self.boot = boot
         self.eligible = True
-        """False: neither votes, campaigns nor acknowledges as a voter (rule W5). The driver sets it."""
+        """If False, the node doesn't vote, campaign or acknowledge as a voter (rule W5).
+
+        Set by the driver.
+        """
         self.told_removed = False
         """True when another node has said that this one was removed (rule M1)."""
         self.installing = False
-        """True while a state of another node takes the place of this one's: no time to lead."""
+        """True while a snapshot is being installed, during which the node does not campaign."""
         self.term: Term = recovered.hard_state.term
         """Latest term seen; perhaps not yet durable."""
         self.vote: NodeId = recovered.hard_state.vote
         """The candidate that has this node's vote in `term`."""
         self.log = Log(recovered, max(applied, recovered.first_index - 1), options.cache_bytes_max)
         self.stateless = applied < self.log.base_index
-        """True when the entries between the state and the log are gone: only another node's state helps. The
-        log is whole, so the node votes and acknowledges; it neither applies nor campaigns (rule W5)."""
+        """True if the log was compacted beyond the applied state, so that only a snapshot can restore it.
+
+        The log is intact, so the node votes and acknowledges, but it neither applies nor campaigns (rule W5).
+        """
         self.disk = Durability(self.log, recovered.hard_state)
         self.configurations = ConfigurationLog(0, initial)
         self.configuration: Configuration = initial
-        """In force: that of the newest MEMBERSHIP entry in the log, committed or not."""
+        """The configuration in force: that of the newest MEMBERSHIP entry, committed or not."""
         self.halves: Halves = halves_of(initial)
         self.now = 0
         """Ticks since the start."""
         self.wall_ms = wall_ms
-        """The wall clock as last told; only ever a hint for log time (rule S6)."""
+        """The wall clock, as last passed in by the driver; only ever a hint for log time (rule S6)."""
         self.steady_ms: Millis = wall_ms
-        """A clock that counts time and never jumps, as last told."""
+        """The monotonic clock, as last passed in by the driver."""
         self.heard_time = HeardTime()
         self.ahead_ms = 0
         """How far log time is ahead of the true time, as the applied log says (rule S6)."""
         self.clients_wait = False
-        """True while clients of this node wait for whatever entries may bring."""
+        """True while this node has subscribers, tracking clients or blocked clients (rule P7)."""
         self.outbox: list[Message] = []
         self.reads_ready: list[ReadState] = []
         self.reads_dropped: list[int] = []
         self.fetches: list[Fetch] = []
         self.snapshots: list[tuple[NodeId, Index]] = []
-        """Followers that need the state sent, each with the least index that is of use."""
+        """Followers that need a snapshot, each with the minimum index that it must cover."""
         self.answers: list[ChangeResponse] = []
-        """Answers to requests for other members that were made here."""
+        """Responses to the membership change requests made on this node."""
         self.read_counter = 0
-        """Names read-index requests; never reused within a boot (rule R3)."""
+        """Numbers the ReadIndex requests; a number is never reused within a boot (rule R3)."""
         self.handed_index: Index = self.log.applied_index
         """Committed entries up to here were handed out to be applied."""
         self.rewinds = 0
-        """How often the state machine has gone back to a checkpoint."""
+        """How often the state machine has been rolled back to a checkpoint."""
         self.wanted_index: Index = 0
-        """Not 0 while the state is to be replaced by another node's: by one as of this index or later."""
+        """Minimum index of the snapshot that this node wants for a repair; 0 if it wants none."""
         self.apply_fetch: Fetch | None = None
-        """Entries asked back from the WAL in order to be applied."""
+        """The WAL read in flight for entries that are to be applied."""
         self.apply_fetched: tuple[Entry, ...] = ()
-        """Entries that came back and were not yet handed out."""
+        """Entries read back from the WAL and not yet handed out."""
         if self.term < self.log.last_term:
             raise InvariantError(f"recovered term {self.term} is below the log's last {self.log.last_term}")
         for entry in recovered.memberships:
             self.configurations.append(entry.index, decode_configuration(payload_of(entry)))
         self.configurations.committed(self.log.commit_index)
-        # A node that starts knows of no leader, so it is in as much of a hurry as one that lost it (rule M3).
-        # But a living leader has time to send a heartbeat, and a cluster that was recovered without this node
-        # has time to refuse it (rule M4).
+        # A starting node knows no leader, so it campaigns early, as in a fast failover (rule M3). It still
+        # waits long enough for a live leader to send a heartbeat, or for a cluster that was recovered without
+        # this node to reject it (rule M4).
         patience = options.election_ticks // 2 + self.short_ticks()
         self.state: RoleState = Follower(NO_NODE, self.log.commit_index, patience, options.election_ticks)
         self.adopt_configuration()
@@ -109,7 +114,7 @@ class Core:
     # ------------------------------------------------------------------- small
 
     def tell_time(self, wall_ms: Millis, steady_ms: Millis | None) -> None:
-        """Note both clocks. Without a steady one the wall clock is taken for steady."""
+        """Update both clocks. Without a monotonic reading, the wall clock serves as both."""
         self.wall_ms = wall_ms
         self.steady_ms = wall_ms if steady_ms is None else steady_ms
 
@@ -127,21 +132,21 @@ class Core:
         return self.told_removed or self.id in self.configurations.gone
 
     def may_campaign(self) -> bool:
-        """Tell whether this node may try to lead. Learners, amnesiacs, the removed may not (M1, M3, W5)."""
+        """Tell whether this node may campaign. Learners, ineligible and removed nodes can't (M1, M3, W5)."""
         busy = self.installing or self.stateless
         return self.eligible and not busy and not self.removed and self.configurations.may_vote(self.id)
 
     def may_grant(self) -> bool:
-        """Tell whether this node's vote is worth something (rules M1, W5)."""
+        """Tell whether this node may grant votes (rules M1, W5)."""
         return self.eligible and not self.removed
 
     def may_acknowledge(self) -> bool:
-        """Tell whether an answer in this term may go out: the term is durable and the node remembers all.
+        """Tell whether this node may acknowledge in this term: the term is durable and no data was lost.
 
-        A voter that is not eligible may have forgotten a vote for a newer leader. Its acknowledgement
-        could complete an old leader's majority, so it sends none (rule W5); a learner's completes nothing.
-        Behind an installed state nothing is acknowledged before the log on disk begins there: a log that
-        begins at 1 would take a state that is lost afterwards for one that never was.
+        An ineligible voter may have forgotten a vote for a newer leader. Its acknowledgement could complete
+        an old leader's majority, so it sends none (rule W5); a learner's completes nothing. After a snapshot
+        install, nothing is acknowledged until the log on disk starts at the snapshot. Otherwise, if the
+        snapshot were lost, a log starting at 1 would make it look as if there had never been one.
         """
         disk = self.disk
         return (
@@ -151,7 +156,7 @@ class Core:
         )
 
     def hold(self, message: Message) -> None:
-        """Send a message as soon as everything that is true now is on this node's disk."""
+        """Send a message once the current term, vote and log are durable on this node."""
         if not self.disk.hold(message, self.term, self.vote):
             self.outbox.append(message)
 
@@ -172,16 +177,17 @@ class Core:
             self.adopt_configuration()
 
     def compact(self, index: Index) -> None:
-        """Let the log begin behind `index`, which a durable checkpoint of the state includes (thesis 5.1)."""
+        """Compact the log up to `index`, which a durable checkpoint covers (thesis 5.1)."""
         term = self.log.term_at(index)
         self.log.compact(index)
         self.disk.start_at(LogStart(index, term, True))
 
     def restore(self, index: Index, term: Term, time_ms: Millis, configuration: Configuration) -> None:
-        """Go on from an installed state, which is newer than what is applied here (rule C4).
+        """Continue from an installed snapshot (rule C4).
 
-        When the log has the state's last entry, its entries stay (Raft paper, figure 13). Otherwise all go:
-        they don't continue the state, and up to it nothing is lost.
+        If the log contains the snapshot's last entry, the entries after it stay (Raft paper, figure 13).
+        Otherwise the whole log is discarded: it does not continue the snapshot, which covers all that is
+        committed up to `index`.
         """
         log = self.log
         if log.term_at(index) == term:
@@ -203,7 +209,7 @@ class Core:
         self.wanted_index = 0
 
     def wants(self, index: Index) -> bool:
-        """Tell whether a state as of `index` is of more use than what this node has."""
+        """Tell whether this node should install a snapshot at `index`."""
         if self.wanted_index:
             return index >= max(self.wanted_index, self.log.applied_index)
         return index >= self.log.base_index if self.stateless else index > self.log.applied_index
@@ -216,7 +222,7 @@ class Core:
             self.state.adopt(self.configuration, self.log.last_index + 1, self.now)
 
     def commit_to(self, index: Index) -> None:
-        """Move the commit index on."""
+        """Advance the commit index."""
         log = self.log
         if not log.commit_index < index <= log.last_index:
             raise InvariantError(

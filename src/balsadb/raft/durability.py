@@ -1,9 +1,9 @@
-"""What of this node is on its disk, and which messages wait for it (rule W1).
+"""Tracks what is durable on this node, and holds back the messages that depend on it (rule W1).
 
-One write is in flight at a time. A message that promises something about the disk - a granted vote, the
-request for votes that stands on an own vote - is *held* until the write that covers the promise is done.
-So no driver can send a promise early. Acknowledgements of entries are not held but made when due, from
-the durable index of that moment: entries that were overwritten meanwhile are never acknowledged.
+One write is in flight at a time. A message that depends on durable state, such as a granted vote or a
+candidate's vote request, is *held* until the write that covers it is done, so no driver can send it early.
+Append acknowledgements are not held but built when due, from the durable index at that moment, so entries
+that were overwritten in the meantime are never acknowledged.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.raft.types import HardState, Index, NodeId, Term
 
 
 class Durability:
-    """Writes made, in flight and done."""
+    """The log writes that are pending, in flight and done."""
 
     __slots__ = (
         "_hard_state",
@@ -42,7 +42,7 @@ class Durability:
         self._inflight_last: Index = 0
         self._inflight_state = hard_state
         self._hard_state = hard_state
-        """As of the last write handed out."""
+        """The hard state of the last write handed to the driver."""
         self.term: Term = hard_state.term
         """Durable term: nothing is acknowledged in a later one."""
         self.vote: NodeId = hard_state.vote
@@ -51,10 +51,10 @@ class Durability:
         self._start: LogStart | None = None
         """A new start of the log that no write has taken yet."""
         self.restarting = False
-        """The log is to begin behind an installed state, and on disk it does not yet."""
+        """True from a snapshot install that discarded the log until the new log start is durable."""
 
     def start_at(self, start: LogStart) -> None:
-        """Let the log begin anew with the next write."""
+        """Move the start of the log with the next write."""
         if self._start is not None and not self._start.keep and start.keep:
             raise InvariantError(f"{start} is wished for before {self._start} is on disk")
         self._start = start
@@ -67,12 +67,12 @@ class Durability:
         return self._start is not None or self.dirty(term, vote)
 
     def dirty(self, term: Term, vote: NodeId) -> bool:
-        """Tell whether there is anything that no write has taken yet. The commit index alone is nothing."""
+        """Tell whether entries, the term or the vote need writing. A new commit index alone does not."""
         state = self._hard_state
         return self._log.last_index > self._log.written_index or state.term != term or state.vote != vote
 
     def hold(self, message: Message, term: Term, vote: NodeId) -> bool:
-        """Keep a message until all that is true now is on disk; False when it is already."""
+        """Hold a message until the current state is durable. Return False if it already is."""
         if self.dirty(term, vote):
             self._held.append(message)
         elif self.inflight:
@@ -104,14 +104,14 @@ class Durability:
         return WriteBatch(self._number, entries, state)
 
     def _next_start(self, term: Term, vote: NodeId, start: LogStart) -> WriteBatch:
-        """Take a new start of the log into a write of its own: entries behind it come after it.
+        """Return a write that only moves the start of the log. Unwritten entries follow in a later write.
 
-        What is held stays held while there are such entries: it may promise something about them.
+        While there are such entries, held messages stay held, since they may depend on them.
         """
         if self._log.last_index == self._log.written_index:
             self._inflight_held, self._held = self._held, []
-        # A commit index on disk says that everything up to it is there, too; the other entries come later.
-        # Among them may be a verdict about one that is applied.
+        # A stored commit index implies that all entries up to it are on disk. The unwritten entries may
+        # include a verdict on an applied one, so until they are written, store no more than the log's start.
         whole = self._log.last_index == self._log.written_index
         commit = self._commit(self._log.written_index if whole else start.index)
         state = self._hard_state = HardState(term, vote, commit)
@@ -125,12 +125,13 @@ class Durability:
     def _commit(self, last: Index) -> Index:
         """Return the commit index to be stored, at most `last`.
 
-        Only what was applied here counts: a start applies as much again without asking (rule S9).
+        Only applied entries count, because a restart replays up to the stored index unconditionally (rule
+        S9).
         """
         return max(self._hard_state.commit, min(self._log.applied_index, last))
 
     def truncated(self) -> None:
-        """Note that the log lost a suffix: the write in flight proves less than it did (rule W1)."""
+        """Record a truncation, so that the write in flight no longer counts for the lost suffix (rule W1)."""
         self._inflight_last = min(self._inflight_last, self._log.last_index)
 
     def persisted(self, number: int) -> list[Message]:
@@ -138,11 +139,11 @@ class Durability:
         if number != self.inflight:
             raise InvariantError(f"write {number} reported done while write {self.inflight} is in flight")
         self.inflight = 0
-        # A write that was under way when the new start was wished for has not taken it.
+        # A write that was already in flight when the new start was requested does not include it.
         self.restarting = self.restarting and self._start is not None
         log = self._log
-        # rule W1: `_inflight_last` shrank with every truncation since, so what was overwritten while the
-        # write ran is not taken for durable, even if the same index and term came back after it.
+        # Rule W1: every truncation has lowered `_inflight_last`. So entries overwritten during the write
+        # don't count as durable, even if the same index and term were appended again.
         log.durable_index = max(log.durable_index, self._inflight_last)
         self.term = self._inflight_state.term
         self.vote = self._inflight_state.vote

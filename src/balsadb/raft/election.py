@@ -1,10 +1,10 @@
 """Leader election: pre-votes, votes, timeouts, and the fast fail-over.
 
-A node that misses its leader first asks whether it *would* be elected (pre-vote, thesis 9.6); only with a
-quorum of yes it raises its term. So a node that returns from isolation does not depose a healthy leader.
-Pre-votes are refused while a leader is heard and when the log is behind. Every refusal carries the voter's
-own term and a refused candidate moves to it: otherwise a longer log in a lower term and a shorter log in a
-higher term could refuse each other for ever.
+A node that stops hearing its leader first asks whether it *would* be elected (pre-vote, thesis 9.6), and
+raises its term only if a quorum says yes. So a node that returns from a partition does not depose a healthy
+leader. A voter rejects pre-votes while it hears a leader, or if the candidate's log is less up to date. Every
+rejection carries the voter's term, which the candidate adopts. Otherwise a longer log in a lower term and a
+shorter log in a higher term could reject each other forever.
 """
 
 from __future__ import annotations
@@ -21,8 +21,7 @@ from balsadb.raft.types import NO_NODE, EntryKind, NodeId, Term
 
 
 def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
-    """Let a tick pass for a node that does not lead: campaign when no leader was heard for an election
-    timeout."""
+    """Advance a non-leader by one tick, and campaign when its election timeout expires."""
     state.elapsed += 1
     if state.elapsed < state.deadline:
         return
@@ -35,7 +34,7 @@ def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
 
 
 def leader_lost(core: Core, follower: Follower) -> None:
-    """Drop the claim of a leader whose connection closed and campaign soon (rule M3).
+    """Forget a leader whose connection closed, and campaign soon (rule M3).
 
     A node that still hears the leader refuses the pre-vote, so a single cut link disturbs nothing.
     """
@@ -74,12 +73,12 @@ def campaign(core: Core, hurry_until: int) -> None:
     if is_quorum_of(core.halves, (core.id,)):
         _stand(core, hurry_until)
     else:
-        # A pre-vote promises nothing about this disk: it goes at once.
+        # A pre-vote depends on no durable state, so it is sent at once.
         core.outbox += _requests(core, core.term + 1, pre=True)
 
 
 def stand_by_order(core: Core) -> None:
-    """Ask for votes at once, because the leader hands over (thesis 3.10, rule M3)."""
+    """Campaign without a pre-vote, for a leadership transfer (thesis 3.10, rule M3)."""
     become_pre_candidate(core, 0)
     _stand(core, 0, by_order=True)
 
@@ -109,8 +108,8 @@ def _count(core: Core, state: PreCandidate | Candidate) -> None:
     else:
         leader = become_leader(core)
         replication.begin_clock(core, leader)
-        # Entries of earlier terms are never committed by counting (Raft paper, Figure 8); this one is,
-        # and all before it with it. It is exempt from the bound of rule B1.
+        # Entries of earlier terms are never committed by counting replicas (Raft paper, Figure 8). Committing
+        # this no-op commits them too. It is exempt from the limit of rule B1.
         replication.append_own(core, leader, EntryKind.NOOP, b"")
 
 
@@ -118,7 +117,7 @@ def _count(core: Core, state: PreCandidate | Candidate) -> None:
 
 
 def handle_vote_request(core: Core, message: VoteRequest) -> None:
-    """Answer a request for a vote or pre-vote. It counts by the candidate's configuration (rule M1)."""
+    """Answer a vote or pre-vote request. Membership is judged by the candidate's configuration (rule M1)."""
     if message.pre:
         _handle_pre_vote_request(core, message)
         return
@@ -138,7 +137,7 @@ def handle_vote_request(core: Core, message: VoteRequest) -> None:
         _refuse(core, message)
         return
     core.vote = message.source
-    # The election timer starts anew; what was planned for a fast fail-over stays possible.
+    # Reset the election timer, but keep a fast failover in effect.
     become_follower(core, core.term, state.leader, _hurry_of(core))
     # One vote per term, also across a crash: the vote is durable before it is given.
     core.hold(_response(core, message, core.term, True))
@@ -157,8 +156,8 @@ def _handle_pre_vote_request(core: Core, message: VoteRequest) -> None:
     core.outbox.append(_response(core, message, message.term, True))
     state = core.state
     if isinstance(state, PreCandidate):
-        # Two survivors that ask at the same moment would both be encouraged and split the vote. The one
-        # with the lesser claim steps back; if the other fails, it tries again later.
+        # Two nodes that pre-vote at the same moment would both succeed and split the vote. So the one with
+        # the lower (term, index, id) backs off, and tries again later if the other fails.
         theirs = (message.last_term, message.last_index, message.source)
         if theirs > (log.last_term, log.last_index, core.id):
             follower = become_follower(core, core.term, NO_NODE, state.hurry_until)
@@ -191,7 +190,7 @@ def handle_vote_response(core: Core, message: VoteResponse) -> None:
     elif message.term == core.term and isinstance(core.state, Candidate):
         state = core.state
         if not message.granted:
-            # In a fast fail-over this may be a split vote; votes on the way still get a moment.
+            # In a fast failover this may be a split vote. Retry soon, after votes in flight can arrive.
             state.votes.setdefault(message.source, False)
             _hurry(core, state, core.options.lost_ticks_max)
             return

@@ -45,7 +45,7 @@ def payload_of(entry: Entry) -> bytes:
 
 
 def has_appliers(entry: Entry) -> bool:
-    """Tell whether an entry says who may apply entries (rule S9)."""
+    """Tell whether an entry is a NOOP that lists the processes admitted to apply entries (rule S9)."""
     return entry.kind is _NOOP and len(entry.encoded) > ENTRY_OVERHEAD_BYTES
 
 
@@ -60,7 +60,7 @@ def encode_entry(term: Term, index: Index, time_ms: Millis, kind: EntryKind, pay
 
 
 def decode_entry(encoded: bytes) -> Entry:
-    """Check an encoded entry and return it. Raises ProtocolError on any doubt about its bytes."""
+    """Validate and decode an encoded entry. Raises ProtocolError if it is corrupt or malformed."""
     if len(encoded) < ENTRY_OVERHEAD_BYTES:
         raise ProtocolError(f"entry of {len(encoded)} bytes is shorter than its header")
     length, checksum = _FRAME.unpack_from(encoded)

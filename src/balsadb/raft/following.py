@@ -1,9 +1,9 @@
 """The follower's side of log replication (Raft paper, 5.3).
 
-What a follower *verified* is the prefix of its log that is known to equal the leader's, because an append
-of this leader fitted there. Only that is committed, and only what is durable of it is
-acknowledged (rule W1). Old, doubled and reordered appends fit or are refused, and never
-remove anything that does not conflict.
+A follower's *verified* prefix is the part of its log known to equal the leader's, because an append from this
+leader passed the consistency check there. The follower commits only within that prefix, and acknowledges only
+the durable part of it (rule W1). Stale, duplicated and reordered appends either match or are rejected, and
+never remove an entry that does not conflict.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from balsadb.raft.types import NO_NODE, Entry, EntryKind, Index, NodeId, Round
 
 
 def follow(core: Core, source: NodeId) -> Follower:
-    """Acknowledge that `source` leads this term, and that it was heard just now."""
+    """Accept `source` as the leader of this term, and reset the election timer."""
     state = core.state
     if isinstance(state, Follower) and state.leader == source:
         state.elapsed = 0
@@ -32,9 +32,9 @@ def follow(core: Core, source: NodeId) -> Follower:
 
 
 def handle_append(core: Core, message: Append) -> None:
-    """Take entries if they fit to this log; say where the logs may agree if they don't."""
+    """Append the entries if the consistency check passes; otherwise reject with a conflict hint."""
     state = core.state
-    # The usual case of `follow`, without a call.
+    # The common case of `follow`, inlined for speed.
     if isinstance(state, Follower) and state.leader == message.source:
         state.elapsed = 0
         follower = state
@@ -57,7 +57,7 @@ def handle_append(core: Core, message: Append) -> None:
     if end > follower.verified:
         follower.verified = end
     if end <= log.durable_index:
-        follower.ack_due = True  # otherwise the end of the write will be the answer
+        follower.ack_due = True  # otherwise the acknowledgement follows the log write
     if message.commit > follower.leader_commit:
         follower.leader_commit = message.commit
     _take_commit(core, follower)
@@ -128,10 +128,10 @@ def _reject(core: Core, follower: Follower, message: Append) -> None:
 
 
 def handle_heartbeat(core: Core, message: Heartbeat) -> None:
-    """Note that the leader lives, and owe it a round acknowledgement.
+    """Reset the election timer, and schedule a `RoundAck`.
 
-    Raises EntriesLost when this node lacks entries that it has acknowledged (rule W5). An old or doubled
-    heartbeat proves it, too: what was acknowledged in a term stays until the term ends.
+    Raises EntriesLost if this node lacks entries that it has acknowledged (rule W5). A stale or duplicated
+    heartbeat proves that too, since entries acknowledged in a term are never truncated in that term.
     """
     if message.match > core.log.last_index:
         raise EntriesLost(message.match, core.log.last_index, message.source)
@@ -139,7 +139,7 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.time_ms:
         core.heard_time.hear(message.time_ms, core.steady_ms)
     else:
-        core.heard_time = HeardTime()  # version 0.1.0 goes by the clocks alone
+        core.heard_time = HeardTime()  # a leader of version 0.1.0 uses wall clocks only
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)
@@ -151,7 +151,7 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
 
 
 def handle_commit_advance(core: Core, message: CommitAdvance) -> None:
-    """Take a commit index that an origin is told at once (rule P7)."""
+    """Handle the commit index that the leader sends straight to an entry's origin (rule P7)."""
     follower = follow(core, message.source)
     if message.commit > follower.leader_commit:
         follower.leader_commit = message.commit
@@ -172,13 +172,13 @@ def _see_round(follower: Follower, number: Round) -> None:
 
 
 def durable_moved(core: Core, follower: Follower) -> None:
-    """Owe an acknowledgement when more of the verified prefix is on disk."""
+    """Schedule an acknowledgement if more of the verified prefix has become durable."""
     if follower.leader and _match(core, follower) > follower.acked:
         follower.ack_due = True
 
 
 def restored(core: Core, follower: Follower) -> None:
-    """Tell the leader of an installed state: it is committed, so it equals the leader's, and durable."""
+    """Acknowledge an installed snapshot, which is durable and, being committed, matches the leader's log."""
     follower.verified = min(max(follower.verified, core.log.commit_index), core.log.last_index)
     follower.ack_due = follower.leader != NO_NODE
 
@@ -189,10 +189,10 @@ def _match(core: Core, follower: Follower) -> Index:
 
 
 def flush(core: Core, follower: Follower) -> None:
-    """Send what is owed to the leader, once per `ready`. Call only when `Core.may_acknowledge`.
+    """Send the pending responses to the leader, once per `ready`. Call only if `Core.may_acknowledge`.
 
-    A round is acknowledged on receipt and not after the disk (rule R4): it says that this node has not
-    left the leader, and nothing about entries.
+    A read round is acknowledged on receipt, without waiting for the disk (rule R4): it only says that this
+    node still follows the leader.
     """
     leader = follower.leader
     if follower.ack_due:

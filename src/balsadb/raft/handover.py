@@ -1,8 +1,8 @@
-"""Leadership transfer (thesis 3.10): a leader that wants to leave makes room for a follower of its choice.
+"""Leadership transfer (thesis 3.10).
 
-It refuses proposals, waits until the follower has the whole log, and tells it to campaign at once.
-The campaign is marked, so that voters don't refuse it because they hear a leader (rule M3). When the follower
-does not lead within an election timeout, the transfer is given up and the leader goes on.
+The leader rejects proposals, waits until the target has the whole log, and sends it `TimeoutNow`. The
+target's vote requests are flagged, so that voters grant them even though they hear a leader (rule M3). If the
+target does not lead within an election timeout, the leader aborts the transfer.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from balsadb.raft.types import NO_NODE, NodeId
 
 
 def begin(core: Core, leader: Leader, target: NodeId) -> NodeId:
-    """Begin to hand over to `target`, or with `NO_NODE` to the best follower. Return its id, or `NO_NODE`."""
+    """Start a transfer to `target`, or to the best follower if `NO_NODE`. Return its id, or `NO_NODE`."""
     peer = leader.progress.get(target) if target != NO_NODE else _best(core, leader)
     if peer is None or peer.id not in core.configuration.voters or leader.transfer_to != NO_NODE:
         return NO_NODE
     leader.transfer_to = peer.id
     leader.transfer_until = core.now + core.options.election_ticks
-    thrifty.begin_race(core, leader)  # the next leader must have everything, and at once
+    thrifty.begin_race(core, leader)  # the target needs the whole log without delay
     leader.dirty = True
     return peer.id
 
@@ -39,7 +39,7 @@ def _best(core: Core, leader: Leader) -> Progress | None:
 
 
 def go_on(core: Core, leader: Leader) -> None:
-    """Send the order as soon as the follower has the whole log. Called once per `ready` of a transfer."""
+    """Send `TimeoutNow` once the target has the whole log. Called once per `ready` during a transfer."""
     peer = leader.progress.get(leader.transfer_to)
     if peer is None:
         leader.transfer_to = NO_NODE
@@ -48,7 +48,7 @@ def go_on(core: Core, leader: Leader) -> None:
 
 
 def give_up(core: Core, leader: Leader) -> None:
-    """Take proposals again when the follower does not lead in time."""
+    """Abort a transfer that has timed out, so that proposals are accepted again."""
     if core.now >= leader.transfer_until:
         leader.transfer_to = NO_NODE
 

@@ -1,9 +1,9 @@
 """Facts that hold for every node at every moment, and for every step from one moment to the next.
 
-Tests and the simulator observe a node before and after each step. They see more of it than any assertion
-inside could: that a leader never rewrites its own log, that votes are never changed. Which role may follow
-which is checked where it happens, in `transitions.py`. Sentences are made only for violated facts, because
-the simulator checks after every step.
+Tests and the simulator observe a node before and after each step, so they can check what no inline assertion
+could: that a leader never rewrites its own log, and that a vote never changes. Role changes are checked where
+they happen, in `transitions.py`. Error messages are formatted only on a violation, because the simulator
+checks after every step.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.raft.types import NO_NODE
 
 
 class Observation:
-    """What of a node is compared between two moments."""
+    """The values of a node that are compared before and after a step."""
 
     def __init__(self, node: Node) -> None:
         core, log = node.core, node.log

@@ -21,7 +21,7 @@ from balsadb.raft.options import Recovered
 from balsadb.raft.types import Entry, Index, Millis, Term
 
 ENTRY_MEMORY_BYTES: Final = 160
-"""What the objects of a cached entry take besides its encoded bytes."""
+"""Memory overhead of a cached entry's Python objects, on top of its encoded bytes."""
 
 NO_TERM: Final[Term] = -1
 """Term of an index that is not in the log (compacted, or past the end): equals no real term."""
@@ -73,8 +73,7 @@ class Log:
         self.commit_index: Index = max(recovered.hard_state.commit, self.base_index, applied)
         self.applied_index: Index = applied
         self.appliers: list[Entry] = list(recovered.appliers)
-        """The entries that say who may apply entries. They count before those in front of them are applied
-        (rule S9)."""
+        """The `Appliers` entries in the log, which take effect before earlier ones are applied (rule S9)."""
         self._check_start()
 
     def _check_start(self) -> None:
@@ -111,7 +110,7 @@ class Log:
         return tuple(zip(self._run_firsts, self._run_terms, strict=True))
 
     def up_to_date(self, last_index: Index, last_term: Term) -> bool:
-        """Tell whether a log that ends so is at least as up to date as this one (Raft paper, 5.4.1)."""
+        """Tell whether a log with this last entry is at least as up to date as ours (Raft paper, 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def agreement_at_most(self, index: Index, term: Term) -> Index:
@@ -125,7 +124,7 @@ class Log:
         while position > 0 and self._run_terms[position] > term:
             index = self._run_firsts[position] - 1
             position -= 1
-        # What is compacted can't be compared any more; it never lies above the base.
+        # Compacted entries can't be compared, so the result is never below the base index.
         return self.base_index if self._run_terms[position] > term else max(index, self.base_index)
 
     # ----------------------------------------------------------------- changes
@@ -174,7 +173,7 @@ class Log:
         self.durable_index = min(self.durable_index, self.last_index)
 
     def compact(self, index: Index) -> None:
-        """Forget the entries up to `index`: the state on disk includes them (thesis 5.1)."""
+        """Discard the entries up to `index`, which a durable checkpoint covers (thesis 5.1)."""
         if not self.base_index < index <= min(self.applied_index, self.durable_index):
             raise InvariantError(
                 f"the log can't begin behind {index}: base {self.base_index}, applied {self.applied_index}, "
@@ -191,7 +190,7 @@ class Log:
             self.cache_first = index + 1
 
     def restart(self, index: Index, term: Term, time_ms: Millis) -> None:
-        """Forget all entries; the log is empty and begins behind `index`, an installed state (rule C4)."""
+        """Discard all entries, and restart the log after a snapshot at `index` (rule C4)."""
         self._run_firsts, self._run_terms = [index], [term]
         self.base_index = self.last_index = self.written_index = self.durable_index = index
         self.commit_index = self.applied_index = index
@@ -207,7 +206,7 @@ class Log:
         while count < evictable and size > goal:
             size -= len(self.entries[count].encoded) + ENTRY_MEMORY_BYTES
             count += 1
-        # A list forgets its head in one move; by quarters that is rare enough not to matter.
+        # Deleting the head of a list is O(n); evicting a quarter at a time amortizes that.
         if count:
             del self.entries[:count]
             self.cache_first += count

@@ -1,14 +1,14 @@
-"""Changes of the members: how they begin, go on and end (thesis 4.1-4.3, rule M2).
+"""Membership changes by joint consensus (thesis 4.1-4.3, rule M2).
 
-    begun       new nodes are learners; the configuration says which learners and voters are to change places
-    joint       old and new voters decide together, each by majority
-    finished    the new voters decide; ids of removed nodes are never used again
+1. Begun: new nodes are learners, and the configuration records which learners are to replace which voters.
+2. Joint: decisions need a majority of the old voters and a majority of the new ones.
+3. Finished: the new voters decide alone. The ids of removed nodes are never reused.
 
 The configuration itself holds the plan, so any later leader can complete it. A leader takes at most one step
 for each tick, and only when the step before is committed.
 
-A leader that is removed leads until the joint configuration is committed, and then hands over to a remaining
-voter. If that fails, it completes the change itself and steps down.
+A leader that is being removed leads until the joint configuration is committed, and then transfers leadership
+to a remaining voter. If that fails, it completes the change itself and steps down.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ from balsadb.raft.transitions import become_follower
 from balsadb.raft.types import NO_NODE, Configuration, EntryKind, Member, NodeId
 
 HANDOVERS_MAX: Final = 2
-"""Attempts of a leader that is to leave to hand over before it finishes the change itself."""
+"""Leadership transfers that a departing leader attempts before it finishes the change itself."""
 
 
 class Verdict(IntEnum):
-    """What became of a request."""
+    """The leader's answer to a change request."""
 
     BEGUN = 1
-    """It is under way, or there was nothing left to do."""
+    """The change is in progress, or there was nothing left to do."""
     LATER = 2
     """Nothing was done; the same request may succeed in a moment."""
     REFUSED = 3
-    """Nothing was done, and as things are nothing would be."""
+    """Nothing was done, and a retry would fail too unless the cluster changes."""
 
 
 class Denial(Exception):
-    """Why a change does not begin."""
+    """Raised when a change can't start, with the verdict and the reason."""
 
     def __init__(self, verdict: Verdict, reason: str) -> None:
         super().__init__(reason)
@@ -59,8 +59,8 @@ class Denial(Exception):
 def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId]) -> Configuration:
     """Return the configuration that begins a change, or `old` itself when nothing is left to do.
 
-    Raises Denial. A change that only takes voters away begins with the joint configuration at once. While
-    newcomers are catching up they may be given up again, and voters may be named that they replace.
+    Raises Denial. A change that only removes voters enters joint consensus at once. While new nodes are
+    catching up, they may be removed again, and the voters that they replace may still be named.
     """
     _check_names(old, add, remove)
     named = {member.id for member in add}
@@ -85,7 +85,7 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         raise Denial(Verdict.REFUSED, "the last voter can't be removed")
     if stay.promote:
         return stay
-    # No learner has to catch up. If the new nodes were given up, the voters that they were to replace stay.
+    # No learner has to catch up. If the new nodes were withdrawn, the voters they were to replace stay.
     return joint(stay) if retiring else replace(stay, retire=())
 
 
@@ -128,7 +128,7 @@ def joint(old: Configuration) -> Configuration:
 
 
 def final(old: Configuration) -> Configuration:
-    """Return the configuration after a joint one. Voters of its old half alone are removed for good."""
+    """Return the configuration that follows a joint one. Voters only in the old half are removed."""
     gone = set(old.outgoing) - set(old.voters)
     return replace(
         old,
@@ -150,7 +150,7 @@ def _shown(nodes: Collection[NodeId]) -> str:
 
 
 def handle_request(core: Core, message: ChangeRequest) -> None:
-    """Begin what an operator wants, and answer."""
+    """Try to start the requested change, and respond with the verdict."""
     try:
         _begin(core, message)
         verdict, reason = Verdict.BEGUN, ""
@@ -164,7 +164,7 @@ def handle_request(core: Core, message: ChangeRequest) -> None:
 
 
 def handle_response(core: Core, message: ChangeResponse) -> None:
-    """Hand an answer to the operator's node."""
+    """Pass the leader's response to the driver, through `Ready.answers`."""
     core.answers.append(message)
 
 
@@ -179,7 +179,7 @@ def _begin(core: Core, message: ChangeRequest) -> None:
         return
     _check_settled(core, leader)
     if message.based_on != fingerprint(core.configuration):
-        # rule M2: a repeated request, or one that was made in ignorance of another change, does nothing.
+        # Rule M2: a duplicate request, or one based on an outdated configuration, has no effect.
         raise Denial(Verdict.LATER, "the members have changed meanwhile")
     old = core.configuration
     if old.outgoing:
@@ -195,7 +195,7 @@ def _begin(core: Core, message: ChangeRequest) -> None:
 
 
 def _check_settled(core: Core, leader: Leader) -> None:
-    """Refuse a change before the first own commit, and while another one is not committed."""
+    """Deny a change until the leader has committed in its term, and while another one is uncommitted."""
     if core.log.commit_index < leader.first_index:
         raise Denial(Verdict.LATER, "the leader has not committed an entry of its own term yet")
     if core.configurations.index > core.log.commit_index:
@@ -221,13 +221,13 @@ def _alive(core: Core, leader: Leader, node: NodeId) -> bool:
     if node == core.id:
         return True
     peer = leader.progress.get(node)
-    # Its clock is known only from an answer; that it counts as heard at first says nothing.
+    # A new leader initializes `heard` to now, so only a clock offset proves that the peer has responded.
     recent = core.now - core.options.election_ticks
     return peer is not None and peer.clock_offset is not None and peer.heard > recent
 
 
 def lacking(core: Core, leader: Leader, voters: Sequence[NodeId], expected: Collection[NodeId]) -> str | None:
-    """Say why `voters` could decide nothing; None when a quorum of them is alive or `expected` to be."""
+    """Return why `voters` would have no quorum, or None if a majority is alive or in `expected`."""
     silent = [node for node in voters if node not in expected and not _alive(core, leader, node)]
     quorum = len(voters) // 2 + 1
     if len(voters) - len(silent) >= quorum:
@@ -238,7 +238,7 @@ def lacking(core: Core, leader: Leader, voters: Sequence[NodeId], expected: Coll
     )
 
 
-# ------------------------------------------------------------------------ going on
+# ---------------------------------------------------------------- advancing a change
 
 
 def tick(core: Core, leader: Leader) -> None:
@@ -262,8 +262,8 @@ def tick(core: Core, leader: Leader) -> None:
 def _caught_up(core: Core, leader: Leader, node: NodeId) -> bool:
     """Tell whether a learner may become a voter: it has caught up, and its directory is bound (rule W5).
 
-    It votes only once its own log shows that. If it counted earlier and the leader died, it would be a voter
-    that does not know it and can't help to elect another leader.
+    The learner must also have the configuration that plans its promotion. Otherwise, if the leader died, it
+    could count as a voter without knowing it, and could not help to elect a new leader.
     """
     peer, member = leader.progress[node], core.configuration.member(node)
     if peer.match < core.configurations.index:
@@ -288,11 +288,11 @@ def _append(core: Core, leader: Leader, new: Configuration) -> None:
     append_own(core, leader, EntryKind.MEMBERSHIP, encode_configuration(new))
 
 
-# -------------------------------------------------------------------------- the removed
+# ------------------------------------------------------------------------ removed nodes
 
 
 def handle_removed(core: Core, message: Removed) -> None:
-    """Fall silent: no campaign, no vote, no service (rules M1, P5)."""
+    """Stop campaigning, voting and serving, since this node was removed (rules M1, P5)."""
     core.told_removed = True
     if not isinstance(core.state, Follower) or core.state.leader != NO_NODE:
         become_follower(core, core.term, NO_NODE)

@@ -17,7 +17,7 @@ from balsadb.raft.types import NUMBER_MAX, Member
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
 """A term, index, round, time or node id that came over the network."""
 CHECKSUM_BYTES_MAX = 16 * 1024
-"""Of the checksums in one `ApplyReport`."""
+"""Size limit of the checksums in one `ApplyReport`."""
 
 
 class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -39,7 +39,7 @@ class VoteRequest(_Base, frozen=True, tag=1):
     last_term: Number
     pre: bool = False
     transfer: bool = False
-    """The campaign was ordered by the leader itself; voters then ignore that they hear a leader (rule M3)."""
+    """True in a leadership transfer: voters grant it even though they hear a leader (rule M3)."""
 
 
 class VoteResponse(_Base, frozen=True, tag=2):
@@ -54,7 +54,7 @@ class VoteResponse(_Base, frozen=True, tag=2):
     clock_ms: Number = 0
     """Sender's wall clock (rule S6)."""
     time_ms: Number = 0
-    """Log time, for a candidate that has heard of none (rule S6); 0 when the sender has not either."""
+    """Log time, for a candidate that does not know it yet (rule S6); 0 if the sender doesn't either."""
 
 
 class Append(_Base, frozen=True, tag=3):
@@ -72,7 +72,7 @@ class Append(_Base, frozen=True, tag=3):
 
 
 class AppendResponse(_Base, frozen=True, tag=4):
-    """What a follower has: verified against this leader **and** durable (rule W1)."""
+    """Acknowledges entries that are verified against this leader **and** durable (rule W1), or rejects."""
 
     match: Number
     """All entries up to here equal the leader's and are on the follower's disk. 0 in a rejection."""
@@ -100,10 +100,9 @@ class Heartbeat(_Base, frozen=True, tag=5):
     match: Number = 0
     """What the leader counts as durable on this follower: a log that ends below has lost entries (W5)."""
     time_ms: Number = 0
-    """Log time, which the next leader goes on from (rule S6); version 0.1.0 does not say it."""
+    """Log time, from which the next leader continues (rule S6). Version 0.1.0 does not send it."""
     matches: tuple[tuple[Number, Number], ...] = ()
-    """How far the log is known to be on each member's disk, so that every node can tell clients; empty where
-    nothing is said about it."""
+    """The match index of each member, so that any node can answer WAIT; may be empty."""
 
 
 class RoundAck(_Base, frozen=True, tag=6):
@@ -124,7 +123,7 @@ class RoundAck(_Base, frozen=True, tag=6):
     clock_ms: Number = 0
     """Sender's wall clock (rule S6)."""
     waits: bool = False
-    """Clients of the sender wait for whatever entries may bring, so it hears of commits at once (rule P7)."""
+    """True if the sender has subscribed, tracking or blocked clients, and needs commits at once (rule P7)."""
 
 
 class Propose(_Base, frozen=True, tag=7):
@@ -165,75 +164,75 @@ class CommitAdvance(_Base, frozen=True, tag=11):
 
 
 class StateRequest(_Base, frozen=True, tag=12):
-    """A follower whose log is whole but whose state is lost asks for a state (rule W5)."""
+    """Requests a snapshot, for a follower whose log is intact but whose state is lost (rule W5)."""
 
     index: Number
-    """Where its log begins: an older state would leave a gap."""
+    """The base index of the follower's log: an older snapshot would leave a gap."""
 
 
 class TimeoutNow(_Base, frozen=True, tag=13):
-    """The leader hands over: the receiver campaigns at once (thesis 3.10)."""
+    """Tells the target of a leadership transfer to campaign at once (thesis 3.10)."""
 
 
 class Removed(_Base, frozen=True, tag=14):
-    """The receiver was removed, and the removal is committed: it has to fall silent (rule M1)."""
+    """Tells the receiver that its removal is committed, so that it stops participating (rule M1)."""
 
 
 class ChangeRequest(_Base, frozen=True, tag=15):
-    """An operator at the sender wants other members, or another leader."""
+    """An operator's request for a membership change or a leadership transfer."""
 
     number: Number
-    """Names the request; the answer repeats it."""
+    """Identifies the request; echoed in the response."""
     based_on: Number
     """`fingerprint` of the configuration that the change was made for (rule M2)."""
     add: tuple[Member, ...] = ()
     """Nodes that are to become voters."""
     remove: tuple[Number, ...] = ()
-    """Members that are to go."""
+    """Members to remove."""
     transfer: bool = False
-    """True: hand leadership over instead, to `successor` or, with 0, to the best follower."""
+    """True to transfer leadership instead, to `successor` or, if that is 0, to the best follower."""
     successor: Number = 0
 
 
 class ChangeResponse(_Base, frozen=True, tag=16):
-    """Answers a `ChangeRequest`: begun, not now, or never."""
+    """Answers a `ChangeRequest`: begun, retry later, or refused."""
 
     number: Number
     verdict: Number
     """A `balsadb.raft.membership.Verdict`."""
     reason: str = ""
-    """Why not, as words for the operator."""
+    """Why the change did not start, as a message for the operator."""
 
 
 class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
-    """How the sender's state machine is doing (rules S9, S10).
+    """The apply progress and checksums of the sender's state machine (rules S9, S10).
 
-    Raft has no use for it: it goes from replica to replica, and only to those that know feature level 4.
+    Raft ignores this message. Replicas exchange it, and only with nodes that support feature level 4.
     """
 
     boot: Number
     sequence: Number
-    """Counts the reports of a boot, so that a late one is told from the newest."""
+    """Numbers the reports within a boot, so that a delayed one is recognized as stale."""
     commit: Number = 0
     applied: Number = 0
-    """The last entry of its state."""
+    """The sender's applied index."""
     reached: Number = 0
-    """The last entry that this process has ever had in its state; after a rollback more than `applied`."""
+    """The highest index that this process has ever applied; above `applied` after a rollback."""
     returned: Number = 0
-    """It applies nothing more by an admission of this index or an older one."""
+    """The sender has given up every admission up to this index (`replica/appliers.py`)."""
     failed: Number = 0
-    """The entry that has raised here, and at which it waits; 0 for none."""
+    """Index of the entry that raised on the sender and blocks it; 0 for none."""
     position: Number = 0
-    """Where in that entry."""
+    """Position of the failure within that entry."""
     verdicts: Number = 0
-    """How many verdicts about that entry it went by."""
+    """Number of verdicts on that entry that the sender followed when it failed."""
     forced: bool = False
     """True when the entry has not run at all, because an operator wants it skipped."""
     diverged: bool = False
     donor: Number = 0
     """The node from which it wants a snapshot; 0 for none."""
     checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
-    """After each of the newest entries up to `applied`: four bytes each, little endian."""
+    """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
 
 
 Message: TypeAlias = (

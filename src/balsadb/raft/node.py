@@ -71,12 +71,12 @@ class Node:
 
     @property
     def core(self) -> Core:
-        """The inside, for `invariants.py`, tests and status pages; never to be changed."""
+        """The internal state, read-only, for `invariants.py`, tests and status pages."""
         return self._core
 
     @property
     def id(self) -> NodeId:
-        """This node."""
+        """This node's id."""
         return self._core.id
 
     @property
@@ -86,7 +86,7 @@ class Node:
 
     @property
     def role(self) -> Role:
-        """Its role now."""
+        """This node's current role."""
         return self._core.state.role
 
     @property
@@ -139,7 +139,7 @@ class Node:
             known = sum([match >= index and node != core.id for node, match in state.matches.items()])
         else:
             known = 0
-        # What is committed a majority has, whatever was heard of it.
+        # A committed entry is durable on a majority, even if this node has not heard on which nodes.
         return max(known, len(core.configuration.voters) // 2) if index <= self._log.commit_index else known
 
     @property
@@ -151,22 +151,22 @@ class Node:
 
     @property
     def ahead_ms(self) -> int:
-        """As leader, how far log time is ahead of the true time; behind it when negative (rule S6)."""
+        """As leader, the lead of log time over true time; negative if log time lags (rule S6)."""
         state = self._core.state
         return state.clock.offset - state.clock.true_offset if isinstance(state, Leader) else 0
 
     def note_ahead(self, ahead_ms: int) -> None:
-        """Note how far log time is ahead as the applied log says: what is left of it after an outage."""
+        """Record the lead of log time according to the applied log; it is restored after a full outage."""
         self._core.ahead_ms = ahead_ms
 
     def note_waiting(self, waiting: bool) -> None:
-        """Note whether clients of this node wait for whatever entries may bring (rule P7)."""
+        """Record whether this node has subscribers, tracking clients or blocked clients (rule P7)."""
         self._core.clients_wait = waiting
 
     def settle_time(self) -> None:
-        """As leader, let log time be the true time, unless that is before the last entry.
+        """As leader, step log time to true time, unless that is before the last entry.
 
-        Whatever expires would live longer or shorter for it, so the driver sees to it that nothing does.
+        The step would change every TTL, so the driver calls this only while nothing has an expiry time.
         """
         core, state = self._core, self._core.state
         if isinstance(state, Leader) and core.steady_ms + state.clock.true_offset >= core.log.last_time_ms:
@@ -198,12 +198,12 @@ class Node:
 
     @property
     def stateless(self) -> bool:
-        """True while the node waits for another node's state because its own is lost (rule W5)."""
+        """True while this node has lost its state and waits for a snapshot (rule W5)."""
         return self._core.stateless
 
     @property
     def eligible(self) -> bool:
-        """False: neither votes, campaigns nor acknowledges as a voter (rule W5)."""
+        """If False, the node doesn't vote, campaign or acknowledge as a voter (rule W5)."""
         return self._core.eligible
 
     @eligible.setter
@@ -213,10 +213,9 @@ class Node:
     # ------------------------------------------------------------------ inputs
 
     def tick(self, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
-        """Let one tick pass. Deliver messages that have arrived before (rule B3).
+        """Advance by one tick. Deliver the messages that have already arrived first (rule B3).
 
-        `steady_ms` is a clock that never jumps, whatever its zero: so a jump of the wall clock does not show
-        in log time (rule S6).
+        `steady_ms` is a monotonic clock with any zero. It keeps wall clock jumps out of log time (rule S6).
         """
         core = self._core
         core.tell_time(wall_ms, steady_ms)
@@ -238,7 +237,7 @@ class Node:
         election.tick(core, state)
 
     def tell_time(self, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
-        """Note both clocks between ticks, so that entries and reads get the time at which they come."""
+        """Update both clocks between ticks, so that entries and reads get a current timestamp."""
         self._core.tell_time(wall_ms, steady_ms)
 
     def step(self, message: Message, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
@@ -260,7 +259,7 @@ class Node:
     def propose(self, payload: bytes, term: Term) -> bool:
         """Propose a COMMANDS payload in exactly `term` (rule P1).
 
-        True: appended here, or handed on to the leader of `term`. False: certainly neither.
+        Returns True if it was appended here or forwarded to the leader of `term`, False if certainly neither.
         """
         core = self._core
         state = core.state
@@ -274,7 +273,7 @@ class Node:
         return True
 
     def propose_again(self, payloads: Sequence[bytes], term: Term) -> None:
-        """Send payloads that were handed on to the leader of `term` once more, in their order (rule P3)."""
+        """Resend payloads that were forwarded to the leader of `term`, in order (rule P3)."""
         core = self._core
         state = core.state
         if term == core.term and not isinstance(state, Leader) and state.leader != NO_NODE:
@@ -283,8 +282,8 @@ class Node:
     def propose_entry(self, kind: EntryKind, payload: bytes) -> Index | None:
         """As leader, append an entry without commands and return its index; None when refused.
 
-        A MEMBERSHIP entry is refused while another is uncommitted, and before the first own commit
-        (rule M2). All are exempt from the bound on uncommitted bytes (rule B1).
+        A MEMBERSHIP entry is refused while another is uncommitted, and until the leader has committed in its
+        term (rule M2). All these entries are exempt from the limit on uncommitted bytes (rule B1).
         """
         core = self._core
         leader = core.state
@@ -299,15 +298,16 @@ class Node:
     def read_index(self, context: int) -> bool:
         """Ask for an index at which a linearizable read may be served.
 
-        True: `context`, unique per call, will come back in `Ready.reads` or `Ready.dropped_reads`.
+        If this returns True, `context`, unique per call, comes back in `Ready.reads` or
+        `Ready.dropped_reads`.
         """
         return reads.read_index(self._core, context)
 
     def transfer_leadership(self, to: NodeId = NO_NODE) -> NodeId:
-        """As leader, hand over to `to`, or to the follower that has most of the log (thesis 3.10).
+        """Transfer leadership to `to`, or to the most up-to-date follower (thesis 3.10).
 
-        Return that follower; `NO_NODE` when none can take over or this node does not lead. If the transfer
-        fails, this node leads on after an election timeout.
+        Returns the target, or `NO_NODE` if none can take over or this node does not lead. A transfer that has
+        not succeeded after an election timeout is aborted.
         """
         core = self._core
         return handover.begin(core, core.state, to) if isinstance(core.state, Leader) else NO_NODE
@@ -322,12 +322,11 @@ class Node:
         transfer: bool = False,
         successor: NodeId = NO_NODE,
     ) -> bool:
-        """Ask the leader, wherever it is, for other members or for a handover; `number` names the request.
+        """Ask the leader for a membership change or a leadership transfer; `number` identifies the request.
 
-        True: an answer may come in `Ready.answers`. A lost one never comes, so ask again after a while;
-        `based_on`, the `fingerprint` of the
-        configuration it is made for, sees to it that a change is made once (rule M2). False:
-        certainly nothing was asked.
+        Returns False if certainly nothing was sent. Otherwise a response may come in `Ready.answers`; it can
+        be lost, so the caller retries. `based_on` is the `fingerprint` of the configuration that the change
+        was made for, and ensures that the change takes effect at most once (rule M2).
         """
         core = self._core
         leader = core.state.leader
@@ -378,41 +377,40 @@ class Node:
         applying.applied(self._core, index)
 
     def rewind(self, index: Index) -> None:
-        """Note that the state machine has gone back to a checkpoint; the entries behind it come again."""
+        """Record a rollback of the state machine to `index`, so that later entries are handed out again."""
         applying.rewind(self._core, index)
 
     def want_state(self, index: Index) -> None:
-        """Take another node's state as of `index` or later, even if it is no newer; with 0, no longer."""
+        """Accept a snapshot at `index` or later even if it is no newer than the state; 0 cancels this."""
         self._core.wanted_index = index
 
     def compact(self, index: Index) -> None:
-        """Forget the log up to `index`, which a durable checkpoint includes; nothing when it is gone
-        already."""
+        """Compact the log up to `index`, which a durable checkpoint covers, unless it already is."""
         if index > self._log.base_index:
             self._core.compact(index)
 
     def begin_restore(self, index: Index) -> bool:
-        """Prepare for `restore`: the node does not campaign until then. False: not now, or not needed."""
+        """Prepare for `restore`, and don't campaign until then. Return False if the snapshot is declined."""
         core = self._core
         core.installing = isinstance(core.state, Follower) and core.wants(index)
         return core.installing
 
     def restore(self, index: Index, term: Term, time_ms: Millis, configuration: Configuration) -> bool:
-        """Go on from a state that was installed durably (rule C4).
+        """Continue from a snapshot that was installed durably (rule C4).
 
-        `index`, `term`, `time_ms` and `configuration` are those inside the state (rule C2). False: ignored,
-        because this node has applied as much by itself, or leads.
+        `index`, `term`, `time_ms` and `configuration` come from the snapshot (rule C2). Returns False,
+        ignoring the snapshot, if this node leads or has already applied that far.
         """
         core = self._core
         if isinstance(core.state, Leader) or not core.wants(index):
             return False
         if term > core.term:
-            # It was not on disk yet when the process ended that refused entries in that term. No log may hold
-            # a later term than its node.
+            # An earlier process rejected entries in that term and died before the term was durable. A log
+            # must never hold a later term than its node.
             become_follower(core, term, NO_NODE)
         elif self._contradicts_leader(index, term):
-            # The leader of this term wrote something else there, so the state was committed in a later one,
-            # which this node has not heard of yet. What the leader counts as durable here is about to go.
+            # This term's leader has another entry there, so the snapshot was committed in a later term that
+            # this node has not heard of. Leave the term: entries acknowledged to that leader are about to go.
             become_follower(core, core.term + 1, NO_NODE)
         core.restore(index, term, time_ms, configuration)
         if isinstance(core.state, Follower):
@@ -428,7 +426,7 @@ class Node:
         return here == core.term or (isinstance(state, Follower) and state.verified >= index)
 
     def snapshot_ended(self, follower: NodeId, index: Index) -> None:
-        """Note that a follower was sent the state as of `index`, or, with 0, that it could not be sent."""
+        """Record that `follower` was sent the snapshot at `index`; 0 means that the transfer failed."""
         core = self._core
         if isinstance(core.state, Leader):
             replication.snapshot_ended(core, core.state, follower, index)
@@ -500,21 +498,21 @@ def _ignore(core: Core, message: Message) -> None:
 
 
 def _reconcile_term(core: Core, message: Message) -> bool:
-    """Move to the message's term, or answer that this node is past it; tell whether to go on with it.
+    """Adopt a higher term or reject a stale message. Return True if the message should be handled.
 
-    Requests and answers about votes have their own rules for terms and always go on.
+    Vote requests and responses have their own rules for terms, and are always handled.
     """
     kind = type(message)
     if kind is VoteRequest or kind is VoteResponse or kind is Removed:
         return True
     if message.term > core.term:
-        # Only a leader sends these; its quorum entered the term long ago.
+        # Only a leader sends these, so the sender is the leader of the new term.
         leads = kind is Append or kind is Heartbeat or kind is CommitAdvance
         become_follower(core, message.term, message.source if leads else NO_NODE)
         return True
     if kind is Append or kind is Heartbeat:
-        # A leader of the past learns here that its time is over and steps down. Without this answer a node in
-        # a later term, which refuses the leader, could be refused by all others for ever.
+        # Make a stale leader step down. Without this response, a node in a later term would reject the
+        # leader, while all others rejected its pre-votes, forever.
         core.outbox.append(AppendResponse(core.id, message.source, core.term, 0, True))
     elif kind is Propose:
         core.outbox.append(ProposeRejected(core.id, message.source, core.term, False))

@@ -1,4 +1,4 @@
-"""The limits and times of a Raft node, and what it is told at its start.
+"""The limits and timeouts of a Raft node, and the state that it starts from.
 
 Every bound says its unit and what happens when it is reached. Times are in ticks, whose length the driver
 chooses: the core knows no clock.
@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 
 
 class Options(msgspec.Struct, frozen=True):
-    """Bounds and times of one node. `validate` checks how they relate."""
+    """Limits and timeouts of one node. `validate` checks that they are consistent."""
 
     election_ticks: int = 50
     """A follower that hears no leader campaigns after a random time in [election_ticks, 2 * election_ticks).
@@ -24,9 +24,9 @@ class Options(msgspec.Struct, frozen=True):
     lost_ticks_max: int = 3
     """After the loss of the leader's connection a node campaigns after 1..lost_ticks_max ticks (rule M3)."""
     read_retry_ticks: int = 10
-    """A follower asks again, under a new name, for a read index that did not come in this time (rule R3)."""
+    """A follower retries an unanswered ReadIndex request after this time, with a new counter (rule R3)."""
     change_ticks: int = 1
-    """A leader looks this often whether a change of the members can take its next step (rule M2)."""
+    """Ticks between a leader's attempts to advance a membership change (rule M2)."""
     append_bytes_max: int = MIB
     """Bytes of entries in one `Append`; one entry is always admitted."""
     inflight_messages_max: int = 256
@@ -34,7 +34,7 @@ class Options(msgspec.Struct, frozen=True):
     inflight_bytes_max: int = 8 * MIB
     """Bytes of unacknowledged entries per follower; one `Append` is always admitted."""
     state_retry_ticks: int = 20
-    """A node that lost its state asks its leader for another one this often (rule W5)."""
+    """Ticks between the snapshot requests of a node that has lost its state (rule W5)."""
     uncommitted_bytes_max: int = 64 * MIB
     """Bytes of proposals that are not yet committed, durable and applied here; past it a leader refuses
     proposals (rule B1). One proposal is always admitted."""
@@ -77,4 +77,4 @@ class Recovered(msgspec.Struct, frozen=True):
     tail: tuple[Entry, ...] = ()
     """Newest entries for the memory cache; may be empty."""
     appliers: tuple[Entry, ...] = ()
-    """All entries present in the log that say who may apply entries, ascending."""
+    """All `Appliers` entries present in the log (rule S9), ascending."""

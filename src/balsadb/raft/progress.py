@@ -1,8 +1,8 @@
 """What a leader knows of one follower, and how fast it may send to it.
 
-    PROBE      one append at a time, until the follower says where the logs agree
-    REPLICATE  appends are pipelined: `next` moves on when sending, a bounded window waits for acks
-    SNAPSHOT   it needs entries that are compacted: nothing but heartbeats until it has a newer state
+* PROBE: one append at a time, until the follower says where the logs agree.
+* REPLICATE: appends are pipelined. `next` advances on sending, and a bounded window awaits acknowledgements.
+* SNAPSHOT: the follower needs compacted entries, and gets only heartbeats until it has a snapshot.
 
 A lost message is normal. A rejection, a round acknowledgement that lacks what was sent, or a broken
 connection puts the follower back to PROBE, and sending starts again where the logs agree.
@@ -61,11 +61,11 @@ class Progress:
         """False for a learner, which confirms no round."""
         self.pace = Pace.PROBE
         self.match: Index = 0
-        """Known to be equal and durable up to here."""
+        """The follower's log is known to be durable and equal to the leader's up to this index."""
         self.next: Index = next_index
         """First index of the next append; above `match`."""
         self.probe_sent = False
-        """In PROBE: the one append is out, and no other goes before its fate is known."""
+        """In PROBE: True while the probe is in flight, which pauses further appends."""
         self.sent: Index = 0
         """Last index sent, or probed for, since the pace changed."""
         self.inflight: deque[tuple[Index, int]] = deque()
@@ -76,30 +76,30 @@ class Progress:
         self.commit_sent: Index = 0
         """Newest commit index in a message to this follower."""
         self.heard = now
-        """Tick of its last message (check-quorum)."""
+        """Tick of the last message from this follower, for check-quorum."""
         self.slow = False
-        """It had not on disk what others had when the last race ended."""
+        """True if the follower lacked committed entries on disk when the last race ended (`thrifty.py`)."""
         self.spared = False
-        """It gets what it lacks once a tick (`thrifty.py`)."""
+        """True if the follower is sent entries only once per tick (`thrifty.py`)."""
         self.needed = now
-        """Tick at which it last proposed something or asked for a read."""
+        """Tick at which the follower last forwarded a proposal or a ReadIndex request."""
         self.waits = False
-        """Its clients wait for whatever entries may bring."""
+        """True if the follower has subscribed, tracking or blocked clients, and needs commits at once."""
         self.clock_offset: int | None = None
-        """Its wall clock minus the leader's steady clock at receipt; None until known (rule S6)."""
+        """The follower's wall clock minus the leader's monotonic clock; None until known (rule S6)."""
         self.fetching: Fetch | None = None
-        """Entries asked back from the WAL for it."""
+        """The WAL read in flight for this follower."""
         self.fetched: tuple[Entry, ...] = ()
-        """Entries that came back and are not yet sent."""
+        """Entries read back from the WAL and not yet sent."""
         self.catch_up_to: Index = 0
-        """Of a learner that is to be promoted: where the log ended when this round of catching up began."""
+        """For a learner awaiting promotion, the leader's last index when this catch-up round began."""
         self.catch_up_since = now
-        """Tick at which it began."""
+        """Tick at which the current catch-up round began."""
         self.caught_up = False
-        """The last round was short (thesis 4.2.1)."""
+        """True if the last catch-up round took less than an election timeout (thesis 4.2.1)."""
 
     def catching_up(self, last_index: Index, now: int, short: int) -> bool:
-        """Go on with the rounds of thesis 4.2.1; tell whether the follower has caught up.
+        """Advance the catch-up rounds of thesis 4.2.1, and tell whether the follower has caught up.
 
         In each round it gets what was in the log when the round began. When a round takes less than an
         election timeout, so will the rest, and as a voter the follower delays commits by no more than an
@@ -114,7 +114,7 @@ class Progress:
         return self.caught_up
 
     def become_probe(self, next_index: Index) -> None:
-        """Send one append at `next_index` and wait for its fate."""
+        """Send one append at `next_index` and wait for the response."""
         self.pace = Pace.PROBE
         self.spared = False
         self.next = max(next_index, self.match + 1)
@@ -133,12 +133,12 @@ class Progress:
         self.inflight_bytes = 0
 
     def become_snapshot(self) -> None:
-        """Send nothing until the follower has been sent a state (thesis 5.3)."""
+        """Pause appends until the follower has been sent a snapshot (thesis 5.3)."""
         self.become_probe(self.next)
         self.pace = Pace.SNAPSHOT
 
     def window_open(self, options: Options) -> bool:
-        """Tell whether one more append may be sent; with nothing in flight always."""
+        """Tell whether another append may be sent. Always True if nothing is in flight."""
         inflight = self.inflight
         return not inflight or (
             len(inflight) < options.inflight_messages_max and self.inflight_bytes < options.inflight_bytes_max

@@ -1,10 +1,8 @@
 """Linearizable reads without log entries (thesis 6.4; rules R1-R4).
 
-A leader fixes the read index when a read arrives, and serves it once it knows that it still led after that:
-a quorum has acknowledged a *round* that began later. A round begins only when reads wait, when the next
-messages are made, so that the reads of a whole turn share it and ride on appends that leave anyway.
-A follower asks the leader with a message, and that message is the follower's own acknowledgement: with
-three nodes the leader answers at once.
+The leader fixes the read index when a read arrives, and confirms the read once it knows that it still led
+afterwards: a quorum has acknowledged a heartbeat *round* that began later. A round begins only when reads are
+waiting, as the next messages are built, so that all reads of a turn share it and it piggybacks on appends.
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ def waiting_contexts(core: Core) -> list[int]:
 
 
 def read_index(core: Core, context: int) -> bool:
-    """Take a read of this node."""
+    """Start a ReadIndex request for a local read. Return False if it can't be made now."""
     state = core.state
     if isinstance(state, Leader):
         return _arrive(core, state, PendingRead(core.id, core.boot, context, _fixed_index(core, state)))
@@ -47,13 +45,13 @@ def read_index(core: Core, context: int) -> bool:
 
 
 def _fixed_index(core: Core, leader: Leader) -> int:
-    # rule R1: a new leader's commit index may lag behind what its predecessor acknowledged, but its own
-    # first entry lies after all of that.
+    # Rule R1: a new leader's commit index may lag what its predecessor acknowledged, but its own first entry
+    # comes after all of that.
     return max(core.log.commit_index, leader.first_index)
 
 
 def _arrive(core: Core, leader: Leader, read: PendingRead) -> bool:
-    """Confirm a read at once when leader and asker are a quorum, else let it wait for the next round."""
+    """Confirm a read at once if leader and requester form a quorum; else queue it for the next round."""
     if is_quorum_of(core.halves, (core.id, read.source)):
         _answer(core, leader, read)
         return True
@@ -66,7 +64,7 @@ def _arrive(core: Core, leader: Leader, read: PendingRead) -> bool:
 
 
 def handle_request(core: Core, message: ReadIndexRequest) -> None:
-    """Take a follower's read. Past the bound it is dropped, and the follower asks again."""
+    """Handle a follower's ReadIndex request. Above `reads_max` it is dropped, and the follower retries."""
     leader = core.state
     if not isinstance(leader, Leader):
         return  # the follower will learn of the change and ask the next leader
@@ -135,8 +133,8 @@ def _answer(core: Core, leader: Leader, read: PendingRead) -> None:
     progress = leader.progress.get(read.source)
     if progress is None or progress.commit_sent >= read.index:
         return
-    # The asker waits until it has applied up to the read's index, so it must hear of that commit at once,
-    # as if it had proposed the entry (rule P7).
+    # The requester waits until it has applied the read index, so it must hear of that commit at once, as if
+    # it had proposed the entry (rule P7).
     leader.dirty = True
     if read.index <= core.log.commit_index:
         leader.notify.add(read.source)
@@ -156,7 +154,7 @@ def flush_requests(core: Core, follower: Follower) -> None:
 
 
 def handle_response(core: Core, message: ReadIndexResponse) -> None:
-    """Take a read index. An unknown name is a late answer to a request that was given up (rule R3)."""
+    """Handle a ReadIndex response. An unknown counter belongs to an abandoned request (rule R3)."""
     follower = core.state
     if not isinstance(follower, Follower) or message.boot != core.boot:
         return
@@ -168,7 +166,7 @@ def handle_response(core: Core, message: ReadIndexResponse) -> None:
 
 
 def retry_requests(core: Core, follower: Follower) -> None:
-    """Give up requests whose answer is overdue; their reads join the next one, under a new name (rule R3)."""
+    """Abandon overdue ReadIndex requests. Their reads join the next one, with a new counter (rule R3)."""
     overdue = core.now - core.options.read_retry_ticks
     lost = [counter for counter, (sent, _) in follower.reads_sent.items() if sent <= overdue]
     for counter in lost:

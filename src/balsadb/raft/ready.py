@@ -4,17 +4,16 @@ The driver takes a `Ready` and does, in any order it likes:
 
 * `write`: hand it to the WAL; when it is on disk (synced), call `Node.persisted(write.number)`.
   Only one write is out at a time; a driver asks for no new one while one is in flight.
-* `messages`: send them at once. **Messages that promise something about this node's disk are not here**
-  until that promise is kept: the core holds them back itself until `persisted` (so no driver can send a
-  vote or an acknowledgement early).
+* `messages`: send them at once. **Messages that depend on durable state are not here** until it is durable:
+  the core holds them back until `persisted`, so no driver can send a vote or an acknowledgement early.
 * `committed`: apply these entries in order, then call `Node.applied(index)`. They are committed by a
   majority; the local disk may still be working on them.
 * `reads`: each read may be served as soon as the applied index has reached its index.
 * `dropped_reads`: contexts of reads that will never be confirmed, because leadership was lost or the leader
   or term changed; ask again under a new context (rule R3).
 * `fetches`: read these entries back from the WAL and hand them to `Node.fetched` (rule B2).
-* `answers`: what became of requests for other members that were made on this node.
-* `snapshots`: send these followers the state as of a durable checkpoint, and report to `Node.snapshot_ended`.
+* `answers`: the leader's responses to the membership change requests made on this node.
+* `snapshots`: send these followers a snapshot of a durable checkpoint, then call `Node.snapshot_ended`.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ from balsadb.raft.types import Entry, HardState, Index, Millis, NodeId, Term
 
 
 class LogStart(msgspec.Struct, frozen=True):
-    """Where the log begins from now on: the state on disk includes everything up to `index`."""
+    """The new start of the log: the state on disk covers everything up to `index`."""
 
     index: Index
     term: Term
-    """Of the entry at `index`."""
+    """Term of the entry at `index`."""
     keep: bool
-    """True: the entries behind `index` stay. False: the log is empty, and begins behind it (rule C4)."""
+    """True if the entries after `index` stay; False if the log restarts empty after it (rule C4)."""
 
 
 class WriteBatch(msgspec.Struct, frozen=True):
@@ -49,20 +48,20 @@ class WriteBatch(msgspec.Struct, frozen=True):
 
 
 class ReadState(msgspec.Struct, frozen=True, gc=False):
-    """A read that leadership was confirmed for."""
+    """A read for which leadership has been confirmed."""
 
     context: int
     """What `Node.read_index` was given."""
     index: Index
-    """Serve it from a state that has applied at least this."""
+    """The read index: serve the read once at least this entry is applied."""
     clock_ms: Millis
     """Log time at confirmation, as the leader counts it."""
     term: Term
-    """Of the leader. In a later term its index may be that of a lost entry: ask again."""
+    """Term of the confirming leader. In a later term the entry at `index` may be lost, so ask again."""
 
 
 class Fetch(msgspec.Struct, frozen=True):
-    """A wish for entries that are no longer in the memory cache."""
+    """A request to read entries that are no longer cached back from the WAL."""
 
     reader: NodeId
     """The follower for which they are wanted; the node's own id when they are to be applied."""
@@ -81,5 +80,5 @@ class Ready(msgspec.Struct, frozen=True):
     fetches: tuple[Fetch, ...]
     dropped_reads: tuple[int, ...] = ()
     snapshots: tuple[tuple[NodeId, Index], ...] = ()
-    """(follower, least index of a state that is of use to it)."""
+    """Snapshots to send, as (follower, minimum index)."""
     answers: tuple[ChangeResponse, ...] = ()

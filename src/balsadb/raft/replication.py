@@ -1,8 +1,8 @@
 """The leader's side of log replication (Raft paper, 5.3 and 5.4).
 
-Nothing is sent when something happens; `flush` sends once per `ready`, so that all proposals and all reads of
-a turn share one append per follower. Followers are served independently: a slow one fills its own window and
-does not delay the others.
+Events send nothing directly. `flush` sends once per `ready`, so that all proposals and reads of a turn share
+one append per follower. Followers are served independently: a slow one fills its own window and does not
+delay the others.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def append_own(core: Core, leader: Leader, kind: EntryKind, payload: bytes) -> E
 def admit(core: Core, leader: Leader, payload: bytes, source: NodeId) -> bool:
     """Append a proposal unless the bound on uncommitted bytes is reached (rule B1)."""
     if leader.transfer_to != NO_NODE:
-        return False  # the log must stand still until the next leader has all of it
+        return False  # the log must not grow while the transfer's target catches up
     outstanding = leader.outstanding_bytes
     if outstanding and outstanding + len(payload) > core.options.uncommitted_bytes_max:
         return False
@@ -66,7 +66,7 @@ def admit(core: Core, leader: Leader, payload: bytes, source: NodeId) -> bool:
 
 
 def propose_membership(core: Core, leader: Leader, payload: bytes) -> Index | None:
-    """Append a configuration: one at a time, after the first own commit (rule M2)."""
+    """Append a configuration: one at a time, and only after a commit in this term (rule M2)."""
     commit = core.log.commit_index
     if commit < leader.first_index or core.configurations.index > commit:
         return None
@@ -125,10 +125,10 @@ def tick(core: Core, leader: Leader) -> None:
 
 
 def begin_clock(core: Core, leader: Leader) -> None:
-    """Go on with log time where the leader before was, before the first entry of a term (rule S6).
+    """Resume log time from the previous leader, before the first entry of a term (rule S6).
 
-    Where neither this node nor a voter has heard of it since its start, as after an outage of all nodes, the
-    clocks that came with the votes tell how long that was.
+    If neither this node nor its voters have heard log time since they started, as after a full outage, the
+    wall clocks sent with the votes tell how much time has passed.
     """
     true_offset = _true_offset(core, leader)
     offset = core.heard_time.offset
@@ -138,7 +138,7 @@ def begin_clock(core: Core, leader: Leader) -> None:
 
 
 def _true_offset(core: Core, leader: Leader) -> int:
-    """Return what the clocks of the live voters say, as an offset to the steady clock."""
+    """Return the median wall clock of the live voters, as an offset from the monotonic clock."""
     recent = core.now - core.options.election_ticks
     offsets = [peer.clock_offset for peer in leader.peers if peer.votes and peer.heard > recent]
     return median_offset(core.configuration.is_voter(core.id), offsets, core.wall_ms - core.steady_ms)
@@ -166,7 +166,7 @@ def flush(core: Core, leader: Leader) -> None:
         reads.begin_round(leader)
     log = core.log
     last, commit, round_ = log.last_index, log.commit_index, leader.round
-    # Followers that are equally far get the same tuple of entries.
+    # Followers with the same next index share one tuple of entries.
     shared: dict[Index, tuple[tuple[bytes, ...], int]] = {}
     to_spared = to_spared or last >= leader.race_index
     for peer in leader.peers:
@@ -191,7 +191,7 @@ def _send_appends(
     if peer.pace is Pace.SNAPSHOT:
         return
     if peer.next <= log.base_index:
-        # Compacted. Whether it needs them is known when it refuses what follows right behind.
+        # Compacted. Probe at the start of the log: only a rejection shows that a snapshot is needed.
         peer.become_probe(log.first_index)
     while peer.window_open(options) if peer.pace is Pace.REPLICATE else not peer.probe_sent:
         first = peer.next
@@ -225,7 +225,7 @@ def _send_append(core: Core, leader: Leader, peer: Progress, encoded: tuple[byte
 
 
 def _from_disk(core: Core, peer: Progress, first: Index) -> tuple[tuple[bytes, ...], int] | None:
-    """Return entries for a follower that is behind the cache; None while they are asked back (rule B2)."""
+    """Return uncached entries for a lagging follower, or None while they are read from the WAL (rule B2)."""
     fetched = peer.fetched
     if fetched and fetched[0].index <= first <= fetched[-1].index:
         entries = bounded(fetched[first - fetched[0].index :], core.options.append_bytes_max)
@@ -287,13 +287,13 @@ def _handle_rejection(core: Core, leader: Leader, peer: Progress, message: Appen
     """Back up to where the logs may agree, by whole terms (Raft paper, end of 5.3)."""
     refused = message.prev_index
     if refused <= peer.match:
-        # An old message: it is known by now that the logs agree there. Or the follower's disk lost what it
-        # had acknowledged; then no probe helps, and the next heartbeat makes the follower find out.
+        # A stale rejection: the logs are by now known to agree there. Or the follower lost entries that it
+        # had acknowledged; then no probe helps, and it finds out from the next heartbeat.
         return
     if peer.pace is Pace.SNAPSHOT or (peer.pace is Pace.PROBE and refused != peer.next - 1):
         return  # answers an earlier probe
     if refused == core.log.base_index:
-        # It has nothing that could be continued: only a newer state helps (Raft paper, 7).
+        # The follower needs compacted entries, so it must get a snapshot (Raft paper, 7).
         peer.become_snapshot()
         core.snapshots.append((peer.id, core.log.base_index))
         return
@@ -303,23 +303,23 @@ def _handle_rejection(core: Core, leader: Leader, peer: Progress, message: Appen
 
 
 def handle_state_request(core: Core, message: StateRequest) -> None:
-    """Have the state sent to a follower that lost its own. Its log is whole, so appends go on meanwhile."""
+    """Request a snapshot for a follower that lost its state. Its log is intact, so appends continue."""
     if isinstance(core.state, Leader) and message.source in core.state.progress:
         core.snapshots.append((message.source, message.index))
 
 
 def snapshot_ended(core: Core, leader: Leader, peer_id: NodeId, index: Index) -> None:
-    """Go on with a follower that was sent the state as of `index`; 0 when that failed."""
+    """Resume replication to a follower that was sent the snapshot at `index`; 0 if the transfer failed."""
     peer = leader.progress.get(peer_id)
     if peer is None or peer.pace is not Pace.SNAPSHOT:
         return
-    # A leader that was deposed and does not know it yet may hear of an index that its log has not got.
+    # A leader that was deposed without knowing it may be told an index beyond the end of its log.
     peer.become_probe(max(min(index, core.log.last_index), core.log.base_index) + 1)
     leader.dirty = True
 
 
 def handle_round_ack(core: Core, message: RoundAck) -> None:
-    """Take the confirmation of a round, and notice by what it repeats whether something was lost."""
+    """Handle a round acknowledgement, and detect lost messages from the indexes that it repeats."""
     leader = core.state
     if not isinstance(leader, Leader):
         return
@@ -337,7 +337,7 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
     if message.match > peer.match:
         _note_match(core, leader, peer, message.match)
         if core.state is not leader:
-            return  # the commit of a configuration without this node ended its office
+            return  # it stepped down on committing a configuration without itself
     if message.sent:
         _notice_loss(leader, peer, message.verified, message.sent)
     if message.round:
@@ -347,7 +347,7 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
 def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -> None:
     """Compare what was sent before a heartbeat with what the follower had when it got it.
 
-    With reordering this may see a loss that is none; then some entries go twice, which is harmless.
+    Reordering can look like a loss. Some entries are then sent twice, which is harmless.
     """
     if peer.pace is Pace.SNAPSHOT:
         return
@@ -355,13 +355,13 @@ def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -
         if not peer.probe_sent:
             return
         if verified >= peer.next - 1:
-            peer.become_replicate(verified + 1)  # the probe arrived; only its durable answer is open
+            peer.become_replicate(verified + 1)  # the probe matched; only its fsync is outstanding
         elif sent == peer.sent:
             peer.become_probe(peer.next)  # the probe or its rejection was lost
         leader.dirty = True
     elif verified < sent <= peer.sent:
-        # Entries were lost; or all are there, and the follower forgot in a restart that they are verified,
-        # without which it takes no commit index. A probe right after `match` settles both.
+        # Either entries were lost, or the follower restarted and forgot that they are verified, so that it
+        # can't advance its commit index. A probe after `verified` settles both.
         peer.become_probe(verified + 1)
         leader.dirty = True
 
@@ -415,7 +415,7 @@ def durable_moved(core: Core, leader: Leader) -> None:
 def peer_changed(leader: Leader, peer_id: NodeId) -> None:
     """Probe a follower whose connection broke or came back: what was in flight may be lost."""
     peer = leader.progress.get(peer_id)
-    # A state is sent over a connection of its own, whose end is told by `snapshot_ended`.
+    # A snapshot has a connection of its own, whose end `snapshot_ended` reports.
     if peer is not None and peer.pace is not Pace.SNAPSHOT:
         peer.become_probe(peer.match + 1)
         leader.dirty = True

@@ -49,7 +49,7 @@ class Follower:
     role = Role.FOLLOWER
 
     def __init__(self, leader: NodeId, verified: Index, deadline: int, hurry_until: int) -> None:
-        """Begin. `verified` is the commit index: the committed prefix equals every leader's."""
+        """Start following. `verified` is the commit index: the committed prefix equals every leader's."""
         self.leader = leader
         """The leader of the term; `NO_NODE` when unknown."""
         self.elapsed = 0
@@ -61,25 +61,25 @@ class Follower:
         self.verified: Index = verified
         """The log equals the leader's up to here; in memory, perhaps not yet on disk."""
         self.leader_commit: Index = 0
-        """Highest commit index that this term's leader has told."""
+        """Highest commit index received from this term's leader."""
         self.matches: dict[NodeId, Index] = {}
-        """How far the log is on each member's disk, as this leader has told."""
+        """The match index of each member, as reported by the leader."""
         self.acked: Index = -1
         """Highest index acknowledged to this leader; -1 for none."""
         self.ack_due = False
-        """An `AppendResponse` is owed."""
+        """True if an `AppendResponse` must be sent."""
         self.round_seen: Round = 0
         """Newest round received from this leader."""
         self.round_acked: Round = 0
         """Newest round acknowledged."""
         self.round_due = False
-        """A `RoundAck` is owed."""
+        """True if a `RoundAck` must be sent."""
         self.round_echo: Index = 0
         """`Heartbeat.sent` to be echoed."""
         self.reads_unsent: list[int] = []
         """Contexts that join the next `ReadIndexRequest`."""
         self.reads_sent: dict[int, tuple[int, list[int]]] = {}
-        """By counter: (tick when sent, contexts)."""
+        """ReadIndex requests in flight by counter, as (tick when sent, contexts)."""
 
 
 class PreCandidate:
@@ -96,7 +96,7 @@ class PreCandidate:
         """Ask again when `elapsed` reaches it."""
         self.hurry_until = hurry_until
         self.votes: dict[NodeId, bool] = {}
-        """Who answered, and what."""
+        """The responses so far: True if granted."""
 
 
 class Candidate:
@@ -107,13 +107,13 @@ class Candidate:
     leader: NodeId = NO_NODE
 
     def __init__(self, deadline: int, hurry_until: int) -> None:
-        """Begin without votes; the own one counts once it is on disk."""
+        """Start without votes. The candidate's own vote counts once it is durable."""
         self.elapsed = 0
         self.deadline = deadline
         """Give up and pre-vote again when `elapsed` reaches it."""
         self.hurry_until = hurry_until
         self.votes: dict[NodeId, bool] = {}
-        """Who answered, and what."""
+        """The responses so far: True if granted."""
         self.offsets: dict[NodeId, int] = {}
         """Clock offsets that came with the votes (rule S6)."""
 
@@ -124,12 +124,12 @@ class PendingRead:
     __slots__ = ("boot", "counter", "index", "source")
 
     def __init__(self, source: NodeId, boot: int, counter: int, index: Index) -> None:
-        """Name it."""
+        """Identify the read by (source, boot, counter)."""
         self.source = source
         """The node that asked. Its request counts as its acknowledgement for this read (rule R4)."""
         self.boot = boot
         self.counter = counter
-        """For the leader's own reads the context."""
+        """The request's counter or, for the leader's own reads, the context."""
         self.index = index
         """The read index, fixed at arrival (rule R1)."""
 
@@ -176,24 +176,23 @@ class Leader:
         self.elapsed = 0
         """Ticks since the last heartbeat."""
         self.dirty = True
-        """Something may have to be sent."""
+        """True if there may be messages to send."""
         self.to_spared = False
-        """The next flush is for the spared, too (`thrifty.py`)."""
+        """True if the next flush also sends to the spared followers (`thrifty.py`)."""
         self.race_index: Index = NUMBER_MAX
         self.race_round: Round = NUMBER_MAX
-        """First entry and round for which all followers are asked, to find the fast ones; `NUMBER_MAX`: no
-        race."""
+        """First entry and round sent to all followers to find the fast ones; `NUMBER_MAX` outside a race."""
         self.late_index: Index = 0
         self.late_round: Round = 0
-        """What was there at the last tick. Is it still open at the next one, a quorum is late."""
+        """Last index and round at the previous tick. If they still lack a quorum, a new race begins."""
         self.progress: dict[NodeId, Progress] = {}
-        """All other members."""
+        """The replication progress of every other member."""
         self.peers: list[Progress] = []
-        """The same, sorted by id."""
+        """The values of `progress`, sorted by id."""
         self.matches: dict[NodeId, Index] = {node: 0}
         """Match index of every member; this node's is its durable index."""
         self.rounds: dict[NodeId, Round] = {node: NUMBER_MAX}
-        """Newest round acknowledged by every member; this node follows itself in any round."""
+        """Newest round acknowledged by each member. The leader itself counts for every round."""
         self.round: Round = 0
         """Newest round in any message of this term (rule R2)."""
         self.reads_unsent: list[PendingRead] = []
@@ -201,7 +200,7 @@ class Leader:
         self.reads_pending: deque[tuple[Round, list[PendingRead]]] = deque()
         """Reads by the round that confirms them, in order."""
         self.reads_count = 0
-        """Reads in both."""
+        """Total number of reads in `reads_unsent` and `reads_pending`."""
         self.origins: deque[tuple[Index, NodeId]] = deque(maxlen=origins_max)
         """(index, node that proposed it), uncommitted, for rule P7. Ascending."""
         self.notify: set[NodeId] = set()
@@ -210,11 +209,11 @@ class Leader:
         """(index, bytes) of proposals not yet committed, durable and applied (rule B1)."""
         self.outstanding_bytes = 0
         self.transfer_to: NodeId = NO_NODE
-        """The next leader; `NO_NODE` when no transfer is under way. During a transfer nothing is proposed."""
+        """Target of the leadership transfer, or `NO_NODE`. Proposals are rejected during a transfer."""
         self.transfer_until = 0
         """Tick at which the transfer is given up."""
         self.handovers = 0
-        """How often it tried to hand over because it is to leave the cluster."""
+        """Leadership transfers attempted because this leader is being removed."""
         self.clock = LogClock(0, 0, 0)
 
     def adopt(self, configuration: Configuration, next_index: Index, now: int) -> None:

@@ -1,21 +1,21 @@
-"""A leader sends entries at once to as many followers as it needs, and to the others a moment later.
+"""Thrifty replication: entries go at once to a quorum of followers, and to the others a tick later.
 
-An entry is committed when a majority has it on disk, and a read is served when a majority has confirmed the
-leader. Of three nodes the leader and one follower are enough. A message, a turn and a sync for each entry on
-the other one would gain nothing. So that one is *spared*: it gets what it lacks once per tick, in one message
-("thrifty", Moraru, Andersen and Kaminsky 2013).
+An entry commits when a majority has it on disk, and a read is served when a majority has confirmed the
+leader. With three nodes, the leader and one follower suffice, and a message, a turn and an fsync per entry on
+the other follower would gain nothing. So that one is *spared*: it gets its missing entries once per tick, in
+one message (Moraru, Andersen and Kaminsky 2013). The leader alternates between two phases:
 
-    race     all followers are asked; those that lack an entry on disk when a quorum has it are spared then
-    thrifty  until the next race, which begins with each heartbeat, when a quorum is late by a tick, and when
-             one of the spared was needed after all
+* *Race*: it sends to all followers. Those that lack an entry on disk when a quorum has it become spared.
+* *Thrifty*: until the next race, which starts with each heartbeat, when a quorum is late by a tick, or when a
+  spared follower was needed after all.
 
 Reads don't decide a race, since the follower that answers first may have the slowest disk. Once some reads
 are confirmed, further ones ask the same followers as before the race, or the first to answer if all were
 needed for the last entry. The next entry goes to all followers regardless.
 
-So a follower that dies or is slow delays commits by two ticks, and another one takes its place. The promise
-stays the same: a commit needs a majority. A follower is not spared while its own clients wait for it, while
-it is probed, or when it is the next leader.
+A follower that dies or slows down thus delays commits by two ticks, and another one replaces it. Safety is
+unaffected: a commit still needs a majority. A follower is not spared while its own clients wait for it, while
+it is being probed, or during a leadership transfer.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ apply."""
 
 
 def tick(core: Core, leader: Leader) -> None:
-    """Send spared followers what they lack, and ask them too when the others are late."""
+    """Send spared followers their missing entries, and start a race if the others are late."""
     pending = leader.reads_pending
     if core.log.commit_index < leader.late_index or (pending and pending[0][0] <= leader.late_round):
         begin_race(core, leader)
@@ -44,7 +44,7 @@ def tick(core: Core, leader: Leader) -> None:
 
 
 def begin_race(core: Core, leader: Leader) -> None:
-    """Ask all followers until a quorum has agreed on an entry or round that all were asked for."""
+    """Send to all followers until a quorum acknowledges an entry or round that all of them were sent."""
     for peer in leader.peers:
         peer.spared = False
     leader.race_index, leader.race_round = core.log.last_index + 1, leader.round + 1

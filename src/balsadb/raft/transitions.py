@@ -27,7 +27,7 @@ def _leave(core: Core, role: Role) -> None:
         raise InvariantError(f"a {old.value} can't become a {role.value} (term {core.term})")
     if isinstance(core.state, Leader):
         core.heard_time = HeardTime(core.state.clock.offset)
-    # rule R3: reads never survive a change of leader, term or role; their callers ask again.
+    # Rule R3: reads never survive a change of leader, term or role; their callers retry.
     core.reads_dropped += waiting_contexts(core)
 
 
@@ -83,7 +83,7 @@ def become_leader(core: Core) -> Leader:
         for node, offset in candidate.offsets.items():
             if node in leader.progress:
                 leader.progress[node].clock_offset = offset
-    # rule B1: what earlier leaders left uncommitted takes its part of the bound.
+    # Rule B1: the uncommitted entries of earlier leaders count toward the limit.
     for entry in log.entries[max(log.commit_index + 1 - log.cache_first, 0) :]:
         leader.outstanding.append((entry.index, len(entry.encoded)))
         leader.outstanding_bytes += len(entry.encoded)
