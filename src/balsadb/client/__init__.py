@@ -1,14 +1,14 @@
-"""The Clerk: BalsaDB's own client, which hides that there are several servers.
+"""The Clerk: BalsaDB's own client, which makes a cluster look like a single server.
 
-1. A caller's operation becomes one encoded command and a way to read its answer (`operations.py`,
-   `encoding.py`; several in a `Batch`, `batch.py`).
-2. The core decides which server gets it, what may be sent again after a failure, and what the caller must be
-   told at the end. It is a pure state machine, events in, actions out: `core.py` has the connections,
-   `call_queue.py` the calls, `session.py` the numbers of writes, `server_selector.py` the servers,
-   `verdicts.py` the meaning of error replies.
-3. Two thin fronts carry out its actions: `Clerk` for asyncio (`aio.py`), `BlockingClerk` with plain sockets
-   (`blocking.py`, `sockets.py`). They have the same methods, and take the same settings (`front.py`).
-4. Operators' tools ask one particular server instead, without retries (`ask.py`).
+1. An operation is one encoded command plus a function that parses its reply (`operations.py`, `encoding.py`).
+   A `Batch` holds several (`batch.py`).
+2. The core decides which server gets a command, what may be retried after a failure, and what the caller is
+   told. It is a pure state machine, events in and actions out: `core.py` tracks connections, `call_queue.py`
+   calls, `session.py` the sequence numbers of writes and `server_selector.py` the servers; `verdicts.py`
+   classifies error replies.
+3. Two thin frontends perform its actions: `Clerk` with asyncio (`aio.py`) and `BlockingClerk` with plain
+   sockets (`blocking.py`, `sockets.py`). They have the same methods and settings (`front.py`).
+4. Operator tools query one particular server instead, without retries (`ask.py`).
 """
 
 from __future__ import annotations

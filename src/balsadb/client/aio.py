@@ -1,7 +1,8 @@
-"""`Clerk`: the asyncio front of the Clerk.
+"""`Clerk`: the asyncio frontend of the client.
 
-It decides nothing. Calls made in one turn of the event loop go out in one write; answers that come in one
-piece wake their callers together; one timer serves all deadlines. No task exists per call.
+All decisions are made by `ClerkCore`. Calls made in one iteration of the event loop go out in one write,
+replies that arrive together wake their callers together, and one timer serves all deadlines. There is no task
+per call.
 """
 
 from __future__ import annotations
@@ -37,30 +38,34 @@ T = TypeVar("T")
 
 
 class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text]):
-    """A client of a BalsaDB cluster, for asyncio.
+    """An asyncio client for a BalsaDB cluster, with automatic failover and exactly-once writes.
 
         async with Clerk(["db1:7001", "db2:7001", "db3:7001"]) as clerk:
             await clerk.put("k", "v")
             assert await clerk.get("k") == b"v"
 
-    `servers` are addresses, or URLs such as `redis://user:password@db1:7001,db2:7001`. Without them it takes
-    BALSADB_SERVERS, else 127.0.0.1:7001-7003; it finds the other members. It connects when first used. Any
-    number of calls may be under way at the same time. It belongs to the process and event loop in which it is
-    first used.
+    `servers` is a list of addresses, or a URL such as `redis://user:password@db1:7001,db2:7001`. It defaults
+    to BALSADB_SERVERS, or else 127.0.0.1:7001-7003. The Clerk connects on first use and discovers the other
+    members. It supports concurrent calls, and is bound to the process and event loop that first use it.
 
-    Writes run in a session: exactly once, however often they must be sent again. A call takes `timeout`
-    seconds at most; None lets it wait without end. Keys and values are `str` (sent as UTF-8), `bytes` or
-    `int`, answers are `bytes`, or `str` with `decode_responses=True`. All calls are about database `db`, 0 if
-    nothing is said.
-    With `tls` (see `Tls`), or as BALSADB_TLS_CA and its like say, servers must show a certificate.
+    Writes run in a session, so they take effect exactly once however often they are retried. `timeout` limits
+    each call in seconds, retries included; None waits forever. Keys and values may be `str` (sent as UTF-8),
+    `bytes` or `int`. Replies are `bytes`, or `str` with `decode_responses=True`. `db` selects the database
+    (default 0).
 
-    Every call raises `NotApplied` when it certainly did not happen (no server was reached in time),
-    `OutcomeUnknown` when it may have happened, and `CommandError` when the database refused it;
-    `AuthenticationError` is the case in which `password`, or `username` with it, is wrong or missing. The
-    table in docs/errors.md has them all.
+    `tls` (see `Tls`) or the BALSADB_TLS_* variables turn on TLS, with verification of the servers.
+
+    Any call may raise:
+
+    * `NotApplied`: the command certainly did not run, for example because no server was reached in time.
+    * `OutcomeUnknown`: the command may have run.
+    * `CommandError`: the server replied with an error. Its subclass `AuthenticationError` means that
+      `username` or `password` is wrong or missing.
+
+    docs/errors.md lists all errors.
     """
 
-    if TYPE_CHECKING:  # type checkers look here for what `Text` is
+    if TYPE_CHECKING:  # tells type checkers how `decode_responses` determines `Text`
 
         @overload
         def __init__(
@@ -82,27 +87,27 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._core = self._make_core()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = 0
-        """In which the loop runs; 0: in the process from which this one was forked."""
+        """Id of the event loop's thread; 0 in a forked child, where the loop belongs to the parent."""
         self._opening: dict[int, asyncio.Task[None]] = {}
         self._open: dict[int, _Connection] = {}
         self._turns = Turns()
         self._timer: asyncio.Handle | None = None
         self._wakes_at = 0.0
-        """When the timer is due. It need not know that itself: uvloop has none for a time that has come."""
+        """When the timer fires. Kept here because uvloop's handle has no `when` for a time in the past."""
         self._turn_is_due = False
         self._others: list[Clerk[Any]] = []
-        """For commands that wait: each has one, with a connection and a session of its own."""
+        """Secondary clients for blocking commands, each with its own connection and session."""
         self._idle: list[Clerk[Any]] = []
-        """Those among them that none uses just now."""
+        """The secondary clients that are not in use."""
 
     @property
     def retries(self) -> int:
-        """How many times something was sent again so far."""
+        """The number of retries so far."""
         return self._core.retries + sum(other.retries for other in self._others)
 
     @property
     def moves(self) -> int:
-        """How many times new calls changed to another connection so far."""
+        """The number of times that the Clerk has switched to another connection."""
         return self._core.moves + sum(other.moves for other in self._others)
 
     # ------------------------------------------------------------------ operations
@@ -117,80 +122,82 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         nx: bool = False,
         xx: bool = False,
     ) -> bool | None:
-        """Set a key to a value, for `ttl` seconds if that is given, or with `keepttl` as long as it had left.
+        """Set `key` to `value`.
 
-        With `nx` a key is only set if there is none, with `xx` only if there is one; return whether it was.
+        `ttl` sets a time to live in seconds; `keepttl` keeps the existing one. With `nx` the key is set only
+        if it does not exist, with `xx` only if it does. Returns whether it was set if `nx` or `xx` is given,
+        otherwise None.
         """
         return await self._run(operations.put(key, value, ttl, keepttl, nx, xx))
 
     async def append(self, key: Word, value: Word) -> int:
-        """Append to a key's value, which is empty at first; return the new length."""
+        """Append `value` to the string at `key`, creating it if needed. Return the new length."""
         return await self._run(operations.append(key, value))
 
     async def get(self, key: Word) -> Text | None:
-        """Return a key's value, or None when there is no such key."""
+        """Return the value of `key`, or None if it does not exist."""
         value: Text | None = await self._run(operations.get(key))
         return value
 
     async def delete(self, *keys: Word) -> int:
-        """Delete keys; return how many of them there were."""
+        """Delete `keys`, and return the number that existed."""
         return await self._run(operations.delete(*keys)) if keys else 0
 
     async def exists(self, *keys: Word) -> int:
-        """Return how many of the keys exist; one that is named twice counts twice."""
+        """Return how many of `keys` exist. A key that is listed twice counts twice."""
         return await self._run(operations.exists(*keys)) if keys else 0
 
     async def increment(self, key: Word, by: int = 1) -> int:
-        """Add to the whole number that a key holds, 0 at first; return the new number."""
+        """Add `by` to the integer at `key` (0 if it does not exist), and return the result."""
         return await self._run(operations.increment(key, by))
 
     async def compare_and_set(
         self, key: Word, old: Word | None, new: Word, *, ttl: float | timedelta | None = None
     ) -> bool:
-        """Set a key if its value is `old` (None: if there is no such key); return whether it was set."""
+        """Set `key` to `new` if its value is `old` (None: if it is absent). Return whether it was set."""
         return await self._run(operations.compare_and_set(key, old, new, ttl))
 
     async def mget(self, *keys: Word) -> list[Text | None]:
-        """Return the values of several keys, all as of one moment."""
+        """Return the values of `keys`, read atomically, with None for each missing key."""
         values: list[Text | None] = await self._run(operations.mget(*keys)) if keys else []
         return values
 
     async def mput(self, items: Mapping[Any, Word]) -> None:
-        """Set several keys, all at one moment."""
+        """Set several keys atomically."""
         if items:
             await self._run(operations.mput(items))
 
     async def execute(self, *command: Word) -> Any:
-        """Run any command, such as `execute("INCRBY", "counter", 5)`, and return its answer.
+        """Run any command, such as `execute("INCRBY", "counter", 5)`, and return its reply.
 
-        Commands that change the state of a connection (MULTI, SUBSCRIBE, ...) are refused.
+        Commands that change the state of a connection (MULTI, SUBSCRIBE, ...) raise `UsageError`.
         """
         return await self._run(operations.execute(*command))
 
     def pipeline(self) -> Batch[Awaitable[list[Any]]]:
-        """Return a batch whose operations are sent in one go and run one by one, each for itself.
+        """Return a batch whose operations are sent together but are not atomic.
 
-        While nothing fails they run in their order; one that must be tried again may come after later ones.
+        They run in order unless one has to be retried, in which case it may run after later ones.
         """
         return Batch(self._run_all, atomic=False)
 
     def transaction(self) -> Batch[Awaitable[list[Any]]]:
-        """Return a batch whose operations run all at one moment, exactly once."""
+        """Return a batch whose operations run atomically and exactly once."""
         return Batch(self._run_transaction, atomic=True)
 
     async def close(self) -> None:
-        """End what is under way, have the session closed, and close the connections. May be called twice.
+        """Fail the pending calls, and close the session and the connections. Safe to call twice.
 
-        It may also come from another event loop, or when that of this Clerk has ended.
+        May also be called from another event loop, or after this Clerk's loop has ended.
         """
         loop = self._loop
         if loop is not None and not self._thread:
-            return  # the process that has the connections goes on with them
+            return  # a forked child: the connections belong to the parent
         if loop is None or loop is asyncio.get_running_loop():
             await self._close()
         elif loop.is_running():
             closing = asyncio.run_coroutine_threadsafe(self._close(), loop)
-            # Not for ever: that loop may end just now.
+            # Use a timeout, because that loop may stop at any moment.
             await asyncio.wait([asyncio.wrap_future(closing)], timeout=2 * self._core.options.close_timeout)
         else:
             for clerk in self, *self._others:
@@ -200,14 +207,14 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
                     connection.cut()
 
     async def _close(self) -> None:
-        """Close in the loop to which all this belongs."""
+        """Close this Clerk from within its own event loop."""
         try:
             await asyncio.gather(self._end_session(), *(other._close() for other in self._others))
         finally:
             await asyncio.gather(*self._stop(), return_exceptions=True)
 
     def _stop(self) -> list[asyncio.Future[None]]:
-        """End all calls, and return what ends with them."""
+        """Fail all calls, and return the futures to await until the connections have closed."""
         self._core.close()
         tasks: list[asyncio.Task[None]] = list(self._opening.values())
         connections: list[_Connection] = list(self._open.values())
@@ -229,7 +236,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
                 await ended
 
     def _let_go(self) -> None:
-        """Leave everything to the process from which this one was forked. (Called by `fork.py`.)"""
+        """Leave the connections to the parent process. Called by `fork.py` in the child."""
         self._thread = 0
 
     async def __aenter__(self) -> Self:
@@ -278,9 +285,11 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         return self._read(operation, reply)
 
     async def _wait(self, wait: Wait) -> Any:
-        """Return the answer to a command that waits. Other calls go on meanwhile: it has its own connection,
-        since answers come in order, and its own session, whose other numbers would soon have to wait for this
-        one."""
+        """Run a blocking command on a secondary client, so that other calls can continue.
+
+        It needs its own connection because replies come in order, and its own session because its unanswered
+        sequence number would soon stall the session's window.
+        """
         clock = self._here().time
         other = self._idle.pop() if self._idle else self._another()
         other._patience = self._patience
@@ -295,7 +304,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             raise
         except BaseException:
             self._others.remove(other)
-            other._stop()  # a server that waits for a connection that is closed takes nothing for it
+            other._stop()  # closing the connection keeps the server from popping an element for it
             raise
         self._idle.append(other)
         return reply
@@ -303,7 +312,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     def _another(self) -> Clerk[Any]:
         other: Clerk[Any] = object.__new__(Clerk)
         vars(other).update(vars(self))
-        other._decodes = False  # that is done with the whole result
+        other._decodes = False  # the primary Clerk decodes the result
         other._begin()
         other._core = other._make_core(self._core.server_selector.in_turn())
         self._others.append(other)
@@ -330,11 +339,11 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         return await self._run(as_transaction(parts)) if parts else []
 
     def _here(self) -> asyncio.AbstractEventLoop:
-        """Return the loop that runs, which must always be the same."""
+        """Return the running event loop. Raises UsageError unless it is the one of the first call."""
         if self._loop is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
             tell_when_forked(self)
-        # To ask for the running loop is a system call before Python 3.12, and would be one for each of ours.
+        # Before Python 3.12 `get_running_loop` makes a system call, which is too slow for every command.
         elif not self._loop.is_running() or self._thread != get_ident():
             raise UsageError(
                 "a Clerk belongs to the process and event loop in which it was first used; make another one"
@@ -348,15 +357,15 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         call = self._core.submit(command, deadline, loop.create_future(), ordered)
         if not self._turn_is_due:
             self._turn_is_due = True
-            # One more round of the loop, in which it learns of connections that have ended meanwhile: a write
-            # that is sent over one of them would have an open outcome for nothing.
+            # Defer by one more loop iteration, so that closed connections are noticed first. A write sent on
+            # a dead connection would needlessly have an unknown outcome.
             loop.call_soon(loop.call_soon, self._turn)
         return call
 
     # ------------------------------------------------------------------ events and actions
 
     def _turn(self) -> None:
-        """Carry out what the core wants, wake whose answer is in, and set the timer."""
+        """Perform the core's actions, resolve the futures of finished calls, and set the timer."""
         assert self._loop is not None
         self._turn_is_due = False
         core = self._core
@@ -402,14 +411,14 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._opening.pop(number, None)
 
     async def _reach(self, number: int, address: Address) -> None:
-        """Connect to a server, at any address that its name has now. Raises OSError."""
+        """Resolve a server's name and connect to any of its addresses. Raises OSError."""
         assert self._loop is not None
         host, port = address
         hosts = [host]
         if not is_ip_address(host):
             found = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
             hosts = self._turns.order(address, list(dict.fromkeys(str(entry[4][0]) for entry in found)))
-        # The certificate must hold the name, whatever address the name has now.
+        # The certificate is verified against the host name, not the resolved address.
         options: dict[str, Any] = {} if self._tls is None else {"ssl": self._tls, "server_hostname": host}
         failure = OSError("the name has no address")
         for one in hosts:
@@ -461,7 +470,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
 
 
 class _Connection(asyncio.Protocol):
-    """Passes on what the event loop says about one connection."""
+    """Forwards the events of one connection to its Clerk."""
 
     transport: asyncio.Transport
 
@@ -471,7 +480,7 @@ class _Connection(asyncio.Protocol):
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def cut(self) -> None:
-        """End the connection where the event loop can't: it has ended, or stands still."""
+        """Shut the socket down directly, because its event loop is not running."""
         with suppress(OSError):
             number = self.transport.get_extra_info("socket").fileno()
             with socket.socket(fileno=os.dup(number)) as connection:

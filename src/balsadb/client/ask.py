@@ -1,4 +1,4 @@
-"""Questions to one server, without retries: for operators' tools, which must know which server answered."""
+"""Queries to one specific server without retries, for operator tools that must know who answered."""
 
 from __future__ import annotations
 
@@ -24,11 +24,10 @@ RECEIVE_BYTES = 64 * 1024
 
 
 class Line:
-    """A connection to one server, after logging in: commands go out one after the other, without retries.
+    """An authenticated connection to one server, which sends commands in order and never retries.
 
-    Raises `NoServer` when the server can't be reached, `OutcomeUnknown` when no answer comes, `CommandError`
-    when the answer is an error (`AuthenticationError` when it does not let us in), and `ProtocolError` when
-    it is nonsense.
+    Raises `NoServer` if the server is unreachable, `OutcomeUnknown` if no reply comes, `CommandError` for an
+    error reply (`AuthenticationError` if the login fails), and `ProtocolError` for a malformed reply.
     """
 
     def __init__(
@@ -38,7 +37,7 @@ class Line:
         credentials: Credentials | None = None,
         tls: TlsSetting = None,
     ) -> None:
-        """`tls` is as for a Clerk."""
+        """Connect and log in. `tls` is as for a Clerk."""
         self._where = format_address(*address)
         self._parser = ReplyParser()
         self._replies: deque[Reply] = deque()
@@ -51,7 +50,7 @@ class Line:
         except OSError as error:
             raise NoServer(f"no server answers at {self._where} ({describe_failure(error)})") from None
         if credentials is not None:
-            # No command must reach a server that does not know the password: it may have none.
+            # Await the AUTH reply, so that no command reaches a server that doesn't know the password.
             try:
                 self._exchange(credentials.encoded(), deadline)
             except BaseException:
@@ -63,14 +62,14 @@ class Line:
         return self._exchange(encode(*command), deadline)
 
     def ask_all(self, commands: Sequence[Sequence[Word]], deadline: float) -> list[Any]:
-        """Send commands in one go and return their answers; an error is a `CommandError` among them."""
+        """Pipeline commands and return their replies, with a `CommandError` in place of each error."""
         with self._explained():
             self._connection.sendall(b"".join([encode(*command) for command in commands]))
         self._wait_for(len(commands), deadline)
         return [to_python(self._replies.popleft()) for _ in commands]
 
     def receive(self, deadline: float | None = None) -> Reply:
-        """Return what the server sends next. None: wait for it without end."""
+        """Return the next reply. A `deadline` of None waits forever."""
         self._wait_for(1, deadline)
         return self._replies.popleft()
 
@@ -85,9 +84,10 @@ class Line:
                 self._replies.extend(self._parser.feed(piece))
 
     def interrupt(self) -> None:
-        """End a call that another thread waits for."""
+        """Abort a call in which another thread is blocked."""
         with suppress(OSError):
-            socket.socket.shutdown(self._connection, socket.SHUT_RDWR)  # below TLS, which that thread uses
+            # Bypass the TLS layer, which is in use.
+            socket.socket.shutdown(self._connection, socket.SHUT_RDWR)
 
     def close(self) -> None:
         """Close the connection."""
@@ -133,7 +133,7 @@ def ask(
 
 
 def is_refusal(error: OSError) -> bool:
-    """Tell whether a server has broken off the TLS handshake, which in TLS 1.3 a client learns only later."""
+    """Tell whether the server rejected the TLS handshake, which a TLS 1.3 client learns only later."""
     if type(error).__module__ != "ssl":
         return False
     from balsadb.util.tls import REFUSALS
@@ -148,7 +148,7 @@ def parse_info(reply: Any) -> dict[str, str]:
 
 
 def pairs(reply: Any) -> dict[str, Any]:
-    """Read a map that came as a flat list of names and values, as RESP2 writes it."""
+    """Parse a map, which RESP2 sends as a flat list of names and values."""
     if isinstance(reply, dict):
         items = list(reply.items())
     else:

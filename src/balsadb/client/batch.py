@@ -22,11 +22,11 @@ R = TypeVar("R", covariant=True)
 
 
 class Batch(Commands[Any], Generic[R]):
-    """Collects operations; `run` sends them and gives their results in the same order.
+    """Queues operations; `run` sends them and returns their results in order.
 
-    Every method adds one operation and returns the batch. Nothing waits in it: `blpop` and its like take what
-    is there. What stands for a failed operation among the
-    results is its exception, not raised. A batch may be run again, which does everything once more.
+    Each method adds one operation and returns the batch, so calls can be chained. Blocking commands such as
+    `blpop` don't block in a batch. A failed operation's exception is returned among the results, not raised.
+    Running a batch again repeats all of its operations.
     """
 
     def __init__(self, run: Callable[[list[Operation[Any]]], R], *, atomic: bool) -> None:
@@ -60,54 +60,54 @@ class Batch(Commands[Any], Generic[R]):
         nx: bool = False,
         xx: bool = False,
     ) -> Self:
-        """Set a key to a value, as a Clerk's `put`. Result: None; with `nx` or `xx` whether it was set."""
+        """Queue `put`. Result: None or, with `nx` or `xx`, whether the key was set."""
         return self._add(operations.put(key, value, ttl, keepttl, nx, xx))
 
     def append(self, key: Word, value: Word) -> Self:
-        """Append to a key's value. Result: the new length."""
+        """Queue `append`. Result: the new length."""
         return self._add(operations.append(key, value))
 
     def get(self, key: Word) -> Self:
-        """Read a value. Result: the value, or None."""
+        """Queue `get`. Result: the value, or None."""
         return self._add(operations.get(key))
 
     def delete(self, *keys: Word) -> Self:
-        """Delete keys. Result: how many of them there were."""
+        """Queue `delete`. Result: the number of keys deleted."""
         return self._add(operations.delete(*keys))
 
     def exists(self, *keys: Word) -> Self:
-        """Count the keys that exist. Result: how many."""
+        """Queue `exists`. Result: the number of keys that exist."""
         return self._add(operations.exists(*keys))
 
     def increment(self, key: Word, by: int = 1) -> Self:
-        """Add to a number. Result: the new number."""
+        """Queue `increment`. Result: the new value."""
         return self._add(operations.increment(key, by))
 
     def compare_and_set(
         self, key: Word, old: Word | None, new: Word, *, ttl: float | timedelta | None = None
     ) -> Self:
-        """Set a key if it has the old value. Result: whether it had."""
+        """Queue `compare_and_set`. Result: whether the key was set."""
         return self._add(operations.compare_and_set(key, old, new, ttl))
 
     def mget(self, *keys: Word) -> Self:
-        """Read several values. Result: a list."""
+        """Queue `mget`. Result: a list of values."""
         return self._add(operations.mget(*keys))
 
     def mput(self, items: Mapping[Any, Word]) -> Self:
-        """Set several keys. Result: None."""
+        """Queue `mput`. Result: None."""
         return self._add(operations.mput(items))
 
     def execute(self, *command: Word) -> Self:
-        """Run any command. Result: its answer."""
+        """Queue any command. Result: its reply."""
         return self._add(operations.execute(*command))
 
     def run(self) -> R:
-        """Send everything; an empty batch gives an empty list at once."""
+        """Send the queued operations and return their results. An empty batch returns an empty list."""
         return self._run(self._operations.copy())
 
 
 def as_transaction(parts: list[Operation[Any]]) -> Operation[list[Any]]:
-    """Return the operation that runs all of these in one log entry, in a session."""
+    """Combine operations into one transaction, which runs in a session as one log entry."""
 
     def read(reply: Any) -> list[Any]:
         answers = to_python(reply)

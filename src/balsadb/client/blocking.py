@@ -1,6 +1,6 @@
-"""`BlockingClerk`: the front of the Clerk for programs without asyncio.
+"""`BlockingClerk`: the frontend of the client for programs without asyncio.
 
-What it sends goes through the `Sockets` of this process, which all its threads share.
+Its I/O goes through one `Sockets` object per process, which all threads share.
 """
 
 from __future__ import annotations
@@ -33,30 +33,34 @@ T = TypeVar("T")
 
 
 class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text], Front[Text]):
-    """A client of a BalsaDB cluster, for ordinary blocking code.
+    """A synchronous client for a BalsaDB cluster, with automatic failover and exactly-once writes.
 
         with BlockingClerk(["db1:7001", "db2:7001", "db3:7001"]) as clerk:
             clerk.put("k", "v")
             assert clerk.get("k") == b"v"
 
-    `servers` are addresses, or URLs such as `redis://user:password@db1:7001,db2:7001`. Without them it takes
-    BALSADB_SERVERS, else 127.0.0.1:7001-7003; it finds the other members. It connects when first used.
-    Threads may share it, each with a call of its own under way. A process that was forked from one that uses
-    it goes on with connections and a session of its own.
+    `servers` is a list of addresses, or a URL such as `redis://user:password@db1:7001,db2:7001`. It defaults
+    to BALSADB_SERVERS, or else 127.0.0.1:7001-7003. The Clerk connects on first use and discovers the other
+    members. It is thread-safe and fork-safe: a child process opens its own connections and session.
 
-    Writes run in a session: exactly once, however often they must be sent again. A call takes `timeout`
-    seconds at most; None lets it wait without end. Keys and values are `str` (sent as UTF-8), `bytes` or
-    `int`, answers are `bytes`, or `str` with `decode_responses=True`. All calls are about database `db`, 0 if
-    nothing is said.
-    With `tls` (see `Tls`), or as BALSADB_TLS_CA and its like say, servers must show a certificate.
+    Writes run in a session, so they take effect exactly once however often they are retried. `timeout` limits
+    each call in seconds, retries included; None waits forever. Keys and values may be `str` (sent as UTF-8),
+    `bytes` or `int`. Replies are `bytes`, or `str` with `decode_responses=True`. `db` selects the database
+    (default 0).
 
-    Every call raises `NotApplied` when it certainly did not happen (no server was reached in time),
-    `OutcomeUnknown` when it may have happened, and `CommandError` when the database refused it;
-    `AuthenticationError` is the case in which `password`, or `username` with it, is wrong or missing. The
-    table in docs/errors.md has them all.
+    `tls` (see `Tls`) or the BALSADB_TLS_* variables turn on TLS, with verification of the servers.
+
+    Any call may raise:
+
+    * `NotApplied`: the command certainly did not run, for example because no server was reached in time.
+    * `OutcomeUnknown`: the command may have run.
+    * `CommandError`: the server replied with an error. Its subclass `AuthenticationError` means that
+      `username` or `password` is wrong or missing.
+
+    docs/errors.md lists all errors.
     """
 
-    if TYPE_CHECKING:  # type checkers look here for what `Text` is
+    if TYPE_CHECKING:  # tells type checkers how `decode_responses` determines `Text`
 
         @overload
         def __init__(
@@ -82,18 +86,18 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         self._is_closed = False
         self._sockets = self._make_sockets()
         self._others: list[Sockets] = []
-        """For commands that wait: each has one, with a connection and a session of its own."""
+        """Secondary clients for blocking commands, each with its own connection and session."""
         self._idle: list[Sockets] = []
-        """Those among them that none uses just now."""
+        """The secondary clients that are not in use."""
 
     @property
     def retries(self) -> int:
-        """How many times something was sent again so far."""
+        """The number of retries so far."""
         return self._core.retries + sum(other.core.retries for other in self._others)
 
     @property
     def moves(self) -> int:
-        """How many times new calls changed to another connection so far."""
+        """The number of times that the Clerk has switched to another connection."""
         return self._core.moves + sum(other.core.moves for other in self._others)
 
     @property
@@ -104,9 +108,9 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         return Sockets(self._make_core(known), self._tls)
 
     def _own_sockets(self) -> Sockets:
-        """Return those of this process; a child of the one that made them gets its own."""
+        """Return this process's `Sockets`, creating new ones after a fork."""
         sockets = self._sockets
-        if sockets.process != os.getpid():  # also where a program forks without telling Python, as uWSGI does
+        if sockets.process != os.getpid():  # also catches forks that bypass Python's hooks, as in uWSGI
             sockets._let_go()
             sockets = self._sockets = sockets.heir.setdefault(None, self._make_sockets())
         return sockets
@@ -123,69 +127,71 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         nx: bool = False,
         xx: bool = False,
     ) -> bool | None:
-        """Set a key to a value, for `ttl` seconds if that is given, or with `keepttl` as long as it had left.
+        """Set `key` to `value`.
 
-        With `nx` a key is only set if there is none, with `xx` only if there is one; return whether it was.
+        `ttl` sets a time to live in seconds; `keepttl` keeps the existing one. With `nx` the key is set only
+        if it does not exist, with `xx` only if it does. Returns whether it was set if `nx` or `xx` is given,
+        otherwise None.
         """
         return self._run(operations.put(key, value, ttl, keepttl, nx, xx))
 
     def append(self, key: Word, value: Word) -> int:
-        """Append to a key's value, which is empty at first; return the new length."""
+        """Append `value` to the string at `key`, creating it if needed. Return the new length."""
         return self._run(operations.append(key, value))
 
     def get(self, key: Word) -> Text | None:
-        """Return a key's value, or None when there is no such key."""
+        """Return the value of `key`, or None if it does not exist."""
         value: Text | None = self._run(operations.get(key))
         return value
 
     def delete(self, *keys: Word) -> int:
-        """Delete keys; return how many of them there were."""
+        """Delete `keys`, and return the number that existed."""
         return self._run(operations.delete(*keys)) if keys else 0
 
     def exists(self, *keys: Word) -> int:
-        """Return how many of the keys exist; one that is named twice counts twice."""
+        """Return how many of `keys` exist. A key that is listed twice counts twice."""
         return self._run(operations.exists(*keys)) if keys else 0
 
     def increment(self, key: Word, by: int = 1) -> int:
-        """Add to the whole number that a key holds, 0 at first; return the new number."""
+        """Add `by` to the integer at `key` (0 if it does not exist), and return the result."""
         return self._run(operations.increment(key, by))
 
     def compare_and_set(
         self, key: Word, old: Word | None, new: Word, *, ttl: float | timedelta | None = None
     ) -> bool:
-        """Set a key if its value is `old` (None: if there is no such key); return whether it was set."""
+        """Set `key` to `new` if its value is `old` (None: if it is absent). Return whether it was set."""
         return self._run(operations.compare_and_set(key, old, new, ttl))
 
     def mget(self, *keys: Word) -> list[Text | None]:
-        """Return the values of several keys, all as of one moment."""
+        """Return the values of `keys`, read atomically, with None for each missing key."""
         values: list[Text | None] = self._run(operations.mget(*keys)) if keys else []
         return values
 
     def mput(self, items: Mapping[Any, Word]) -> None:
-        """Set several keys, all at one moment."""
+        """Set several keys atomically."""
         if items:
             self._run(operations.mput(items))
 
     def execute(self, *command: Word) -> Any:
-        """Run any command, such as `execute("INCRBY", "counter", 5)`, and return its answer.
+        """Run any command, such as `execute("INCRBY", "counter", 5)`, and return its reply.
 
-        Commands that change the state of a connection (MULTI, SUBSCRIBE, ...) are refused.
+        Commands that change the state of a connection (MULTI, SUBSCRIBE, ...) raise `UsageError`.
         """
         return self._run(operations.execute(*command))
 
     def pipeline(self) -> Batch[list[Any]]:
-        """Return a batch whose operations are sent in one go and run one by one, each for itself.
+        """Return a batch whose operations are sent together but are not atomic.
 
-        While nothing fails they run in their order; one that must be tried again may come after later ones.
+        They run in order unless one has to be retried, in which case it may run after later ones.
         """
         return Batch(self._run_all, atomic=False)
 
     def transaction(self) -> Batch[list[Any]]:
-        """Return a batch whose operations run all at one moment, exactly once."""
+        """Return a batch whose operations run atomically and exactly once."""
         return Batch(self._run_transaction, atomic=True)
 
     def close(self) -> None:
-        """End what is under way, have the session closed, and close the connections. May be called twice."""
+        """Fail the pending calls, and close the session and the connections. Safe to call twice."""
         self._is_closed = True
         for sockets in self._own_sockets(), *self._others:
             if sockets.process == os.getpid():
@@ -229,9 +235,11 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         raise call.error
 
     def _wait(self, wait: Wait) -> Any:
-        """Return the answer to a command that waits. Other threads go on meanwhile: it has its own
-        connection, since answers come in order, and its own session, whose other numbers would soon have to
-        wait for this one."""
+        """Run a blocking command on a secondary client, so that other threads can continue.
+
+        It needs its own connection because replies come in order, and its own session because its unanswered
+        sequence number would soon stall the session's window.
+        """
         self._check_open()
         other = self._take_idle()
         reply = None
@@ -248,7 +256,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             raise
         except BaseException:
             self._others.remove(other)
-            other._let_go()  # a server that waits for a connection that is closed takes nothing for it
+            other._let_go()  # closing the connection keeps the server from popping an element for it
             raise
         self._idle.append(other)
         return reply
@@ -277,13 +285,14 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         return self._run(as_transaction(parts)) if parts else []
 
     def _call(self, parts: list[Operation[Any]], patience: float = inf) -> list[Call]:
-        """Have these done, and return their calls with what became of them."""
+        """Run operations, and return their finished calls."""
         self._check_open()
         deadline = time.monotonic() + min(patience, self._patience)
         commands = [part.command for part in parts]
         sockets = self._own_sockets()
         if not sockets.is_entered:
             return sockets.call(commands, deadline)
-        # A signal handler or a `__del__` has interrupted this thread in a call, and that has to wait for us.
+        # Re-entered from a signal handler or `__del__`. The interrupted call can't continue until we return,
+        # so use temporary sockets.
         with contextlib.closing(self._make_sockets()) as others:
             return others.call(commands, deadline)

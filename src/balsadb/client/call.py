@@ -1,4 +1,4 @@
-"""The values that pass between the Clerk's core and its fronts, and the core's own notes about them."""
+"""The options, actions, calls and connection state that the Clerk's core and its frontends share."""
 
 from __future__ import annotations
 
@@ -16,54 +16,59 @@ Address: TypeAlias = tuple[str, int]
 
 
 class Random(Protocol):
-    """The randomness that the core needs. `random.SystemRandom()` has it, and so has a test's own."""
+    """The core's source of randomness: `random.SystemRandom()`, or a fake in tests."""
 
     def uniform(self, a: float, b: float) -> float:
-        """Draw a number between the two; keeps Clerks from marching in step."""
+        """Return a random number between `a` and `b`, for backoff jitter."""
         ...
 
     def getrandbits(self, k: int, /) -> int:
-        """Draw `k` random bits; names sessions."""
+        """Return `k` random bits, for session nonces."""
         ...
 
 
 @dataclass(frozen=True)
 class ClerkOptions:
-    """Times in seconds, and bounds."""
+    """Tuning options of a Clerk. Times are in seconds."""
 
     connect_timeout: float = 1.0
-    """A server that has not accepted a connection after this is passed over."""
+    """How long to wait for a connection before trying the next server."""
     answer_timeout: float = 3.0
-    """A connection on which calls wait and nothing was heard for this long is given up. More than the 2.5 s
-    after which a server itself answers that it can't."""
+    """How long a connection with pending calls may stay silent before it is dropped.
+
+    Keep it above the server's request timeout of 2.5 s, after which the server replies with an error.
+    """
     wait_interval: float = 10.0
-    """A command that waits, such as BLPOP, is sent again after this long, so that a server that has vanished
-    is noticed and the session lives on. Not more than a third of `session_ttl` is used."""
+    """How often a blocking command such as BLPOP is reissued; at most a third of `session_ttl`.
+
+    Reissuing detects a server that has vanished, and keeps the session alive.
+    """
     backoff_min: float = 0.025
-    """Pause after all servers failed once; doubles with every further round."""
+    """Backoff after every server has failed once; doubles with each further round."""
     backoff_max: float = 1.0
-    """Longest pause. A random part of up to a half is taken off each, so that clients don't come all at
-    once."""
+    """Maximum backoff. Jitter shortens each backoff by up to a half, so that clients spread out."""
     leader_interval: float = 5.0
-    """How often to ask for the members and the leader, at most."""
+    """Minimum interval between refreshes of the member list and the leader."""
     prefer_leader: bool = True
-    """Move to the leader. Any server serves; the leader saves a hop."""
+    """Connect to the leader, which saves a network hop. Any server can serve any command."""
     discover: bool = True
-    """Use members that the servers tell of besides the servers that were given."""
+    """Also use the members that the servers report, not only the configured servers."""
     sessions: bool = True
-    """Run writes in a session, exactly once. Without, a write whose answer got lost is not repeated."""
+    """Run writes in a session, exactly once. If False, a write whose reply was lost is not retried."""
     session_ttl: float = 60.0
-    """A session ends when the database hears nothing of it for this long. Three messages fall into this
-    time."""
+    """How long an idle session lives on the servers. The Clerk renews it after a third of this time."""
     close_timeout: float = 1.0
-    """How long closing may wait for the database to close the session, which otherwise ends after its ttl."""
+    """How long `close` waits for the session to be closed. Otherwise the session expires on its own."""
     fail_fast: bool | None = None
-    """Give up as soon as no server can be reached, instead of waiting for one until the deadline. None: only
-    before one was ever reached, for reasons such as a wrong port, and not with `timeout=None`."""
+    """Fail as soon as no server is reachable, instead of retrying until the deadline.
+
+    None fails fast only before the first successful contact, only for errors such as a wrong port, and never
+    with `timeout=None`.
+    """
     calls_max: int = 65_536
-    """Calls under way; further ones are refused at once."""
+    """Maximum number of pending calls; further calls raise `NotApplied` at once."""
     bytes_max: int = 64 * 1024 * 1024
-    """Bytes of the commands under way; one call is always admitted."""
+    """Maximum total size of the pending commands; a single call is always admitted."""
 
 
 # --------------------------------------------------------------------- actions
@@ -79,11 +84,11 @@ class Connect:
 
 @dataclass(frozen=True)
 class Send:
-    """Write these bytes to a connection. From now on they count as sent, whatever becomes of them."""
+    """Write bytes to a connection. They count as sent from now on, even if the write fails."""
 
     number: int
     data: bytes = field(repr=False)
-    """Among it may be a password, and values."""
+    """Left out of `repr`, because it may contain a password and values."""
 
 
 @dataclass(frozen=True)
@@ -95,9 +100,9 @@ class Close:
 
 @dataclass(frozen=True)
 class Probe:
-    """Find out whether a server speaks TLS, over another connection; report `probed(number, ...)`.
+    """Check over a new connection whether a server requires TLS; report `probed(number, ...)`.
 
-    It closed this one, which had none, without a word.
+    Issued when the server closed plaintext connection `number` without sending anything.
     """
 
     number: int
@@ -107,7 +112,7 @@ class Probe:
 Action: TypeAlias = Connect | Send | Close | Probe
 
 SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_TLS_CA"
-"""Why a server can't be used without TLS, for a sentence."""
+"""The reason given in error messages when a plaintext client meets a TLS server."""
 
 
 # --------------------------------------------------------------------- calls
@@ -144,33 +149,33 @@ class Call:
         self.command = command
         self.kind = kind
         self.deadline = deadline
-        """When the caller wants an answer of whatever kind."""
+        """When the call times out."""
         self.owner = owner
-        """The front's; the core never looks at it."""
+        """Opaque data of the frontend, such as a future."""
         self.then = then
-        """Of the core's own calls: what follows when it is done."""
+        """Completion callback, for the core's internal calls."""
         self.early = b""
-        """Of a transaction: the first error among the answers before its own, which had it discarded."""
+        """For a transaction, the first error reply before EXEC's, which caused it to be discarded."""
         self.reason = ""
-        """Why the last attempt came to nothing; empty before that."""
+        """Why the last attempt failed; empty if none has."""
         self.session: Session | None = None
         """The session in which it was sent."""
         self.sequence = 0
-        """Its number there; 0 before it was sent."""
+        """The sequence number in that session; 0 before the call is sent."""
         self.first_sent = 0.0
         """When it was sent for the first time."""
         self.is_open = False
-        """True: at least one attempt ended without an answer that settles it (rule S3)."""
+        """True if an attempt ended with an unknown outcome (rule S3)."""
         self.done = False
         """True: `reply` or `error` is final, or the caller has given up."""
         self.reply: Any = None
-        """The answer, when `error` is None."""
+        """The reply, if `error` is None."""
         self.error: ClientError | None = None
-        """Why there is none."""
+        """The error that the call failed with, if any."""
 
 
 class Before:
-    """Stands for one of the answers that come before a transaction's own: of MULTI and of each command."""
+    """Placeholder for a reply that precedes EXEC's: that of MULTI or of a queued command."""
 
     __slots__ = ("call",)
 
@@ -179,7 +184,7 @@ class Before:
 
 
 class Link:
-    """One connection, while it is being made and while it is open."""
+    """The core's state of one connection, connecting or open."""
 
     __slots__ = (
         "address",
@@ -197,22 +202,22 @@ class Link:
 
     def __init__(self, number: int, address: Address, connect_deadline: float, to_leader: bool) -> None:
         self.number = number
-        """Never used again, so that a late event about an older connection is known as such."""
+        """Connection id. Never reused, so that late events of an old connection are recognized."""
         self.address = address
         self.connect_deadline = connect_deadline
-        """When it must be open."""
+        """When the attempt to connect times out."""
         self.to_leader = to_leader
-        """True: made beside the current link, to take over from it once it is open."""
+        """True for a connection to the leader, which replaces the current one once it is open."""
         self.is_open = False
         """True once calls may be sent: it is connected, and logged in if there is need."""
         self.greetings = 0
-        """Answers to come before that."""
+        """Handshake replies (AUTH, SELECT) that are still outstanding."""
         self.heard = False
         """True once anything was received."""
         self.lost = ""
-        """Why it ended, while it is asked whether that server speaks TLS."""
+        """Why the connection closed; set while the server is being probed for TLS."""
         self.heard_at = 0.0
         """When something was last received, or when the first of the waiting calls was sent."""
         self.sent: deque[Call | Before | None] = deque()
-        """What was sent and not yet answered, in order; None stands for the question for the members."""
+        """The calls that await replies, in order. None is the core's own CLUSTER SLOTS query."""
         self.parser = ReplyParser()

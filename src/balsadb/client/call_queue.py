@@ -1,7 +1,7 @@
 """The calls of a Clerk between their submission and their result, and the session in which its writes run.
 
-A call is in one place at a time: in one of the two queues here, or sent over one connection, which the core
-keeps. `CallQueue` knows nothing of connections. It says which calls can be sent, takes what became of each
+A call is in one place at a time: in one of the two queues here, or in flight on a connection of the core.
+`CallQueue` knows nothing of connections. It decides which calls can be sent, takes the result of each
 attempt, and decides what the caller is told (rule S3, see `core.py`).
 """
 
@@ -33,7 +33,7 @@ _BEFORE_IT_WAS_LOOKED_AT: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED
 
 
 class CallQueue:
-    """See the module's text."""
+    """Queues a Clerk's calls, numbers its writes within a session, and settles each call's result."""
 
     def __init__(self, options: ClerkOptions, random: Random, server_selector: ServerSelector) -> None:
         self.options = options
@@ -41,13 +41,13 @@ class CallQueue:
         """The session of new writes; None: the next write opens one."""
         self.closed = False
         self.count = 0
-        """Calls under way."""
+        """Number of pending calls."""
         self.first_deadline = inf
-        """No call's deadline is earlier."""
+        """A lower bound on the deadlines of all pending calls."""
         self._random = random
         self._server_selector = server_selector
         self._waiting: deque[Call] = deque()  # may be sent as soon as there is a connection
-        self._held: deque[Call] = deque()  # writes without a number yet, and what must not overtake them
+        self._held: deque[Call] = deque()  # writes without a sequence number, and calls ordered after them
         self._finished: list[Call] = []
         self._bytes = 0
         self._session_trouble = ""  # why no session could be opened
@@ -56,9 +56,9 @@ class CallQueue:
     # ------------------------------------------------------------------ what callers want
 
     def submit(self, command: Command, deadline: float, owner: Any = None, ordered: bool = False) -> Call:
-        """Take a call. Raises `NotApplied` when too much is under way already.
+        """Queue a call. Raises `NotApplied` if too many calls or bytes are pending.
 
-        An `ordered` one is not sent before those that were submitted earlier.
+        An `ordered` call is not sent before the calls submitted earlier.
         """
         if self.closed:
             raise NotApplied("this Clerk is closed")
@@ -88,7 +88,7 @@ class CallQueue:
             self._release(call)
 
     def end_session(self, now: float, owner: Any = None) -> Call | None:
-        """Have the database close the session, if that costs no more than one message.
+        """Close the session on the servers, if it is open and idle.
 
         Returns the call to wait for before `close()`. A session that is not closed ends after its ttl.
         """
@@ -113,7 +113,7 @@ class CallQueue:
         return finished
 
     def give_up(self, why: str = "", endless: bool = True) -> None:
-        """End all calls that wait; unless `endless`, only those that have a deadline."""
+        """Fail all queued calls. If `endless` is False, spare those without a deadline."""
         for call in self._queued():
             if not call.done and (endless or call.deadline < inf):
                 self._fail(call, self._gave_up(call, why))
@@ -124,7 +124,7 @@ class CallQueue:
         self._held = deque(call for call in self._held if not call.done)
 
     def shut_out(self, refusal: CommandError) -> None:
-        """End all calls that wait, because no server lets us in; the refusal is that of one of them."""
+        """Fail all queued calls with `refusal`, because every server rejects the handshake."""
         text = str(refusal)
         for call in self._queued():
             if not call.done:
@@ -136,7 +136,7 @@ class CallQueue:
     # ------------------------------------------------------------------ time
 
     def wake_at(self) -> float:
-        """When `tick` must be called at the latest; infinity: not at all."""
+        """Return the latest time at which `tick` must be called; infinity for never."""
         when = self.first_deadline if self.count else inf
         session = self.session
         if session is not None and session.id and not session.renewing and not self.closed:
@@ -146,11 +146,11 @@ class CallQueue:
     def tick(self, now: float, flying: Callable[[], Iterable[tuple[Call, str]]]) -> None:
         """End the calls whose deadline has come, and keep the session alive.
 
-        `flying` gives the calls that were sent, each with the name of its server.
+        `flying` returns the calls in flight, each with its server's address.
         """
         self._now = now
         if now >= self.first_deadline:
-            # Those that were sent first: among them may be the question for a session, which others wait for.
+            # Calls in flight go first: one may be the SESSION OPEN that queued calls wait for.
             for call, where in list(flying()):
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._unanswered(call, f"{where} did not answer in time"))
@@ -167,7 +167,7 @@ class CallQueue:
     # ------------------------------------------------------------------ the session
 
     def _keep_alive(self, session: Session, now: float) -> None:
-        """Renew the session when it is time; let go of one that may have ended while nothing was asked."""
+        """Renew the session when due, or drop an idle one that may have expired."""
         if session.is_idle and session.may_be_over(now) and not session.renewing:
             self._expired(session)
         elif now >= session.renew_at() and not session.renewing:
@@ -184,11 +184,11 @@ class CallQueue:
         elif isinstance(call.error, CommandError) and call.error.code == "SESSIONEXPIRED":
             self._expired(session)
         else:
-            # No leader is known; the question is repeated a little later.
+            # Probably no leader is known, so retry a little later.
             session.retry_at = self._now + session.ttl / (4 * RENEWALS)
 
     def _open_session(self) -> None:
-        """Ask for a session, unless that is being done."""
+        """Send SESSION OPEN, unless it is already in flight."""
         if self.session is None:
             nonce = b"%032x" % self._random.getrandbits(128)
             self.session = Session(nonce, self.options.session_ttl)
@@ -207,27 +207,27 @@ class CallQueue:
             session.opened(call.reply, session.asked_at or call.first_sent)
             self._session_trouble = ""
             return
-        # The nonce is kept: a copy of the question that is late must not open a second session.
+        # Keep the nonce, so that a delayed duplicate of the request can't open a second session.
         session.asked_at = session.asked_at or call.first_sent
         if call.error is None:
             call.error = CommandError(f"ERR the server answered {call.reply!r} to SESSION OPEN")
         self._session_trouble = f"no session could be opened: {call.reason or call.error}"
         if isinstance(call.error, CommandError):
             self.session = None
-            # The database refuses, so waiting is of no use.
+            # The server rejected the session, so the held writes would wait in vain.
             held, self._held = self._held, deque()
             for waiting in held:
                 if not waiting.done:
                     self._fail(waiting, type(call.error)(str(call.error)))
 
     def _expired(self, session: Session) -> None:
-        """Note that a session is no more. Nothing that was sent in it can run from now on."""
+        """Record that a session has expired. Nothing sent in it can run from now on."""
         session.is_over = True
         if self.session is session:
             self.session = None
 
     def _rehome(self, call: Call) -> bool:
-        """Take a write out of a session that is over; False ends it, because its outcome stays open."""
+        """Detach a write from its expired session. If its outcome is unknown, fail it and return False."""
         if call.is_open:
             text = "the session ended before the outcome could be learned; the write may have happened"
             self._fail(call, SessionExpired(f"{text}: {call.reason}"))
@@ -238,7 +238,7 @@ class CallQueue:
     # ------------------------------------------------------------------ attempts
 
     def take(self, now: float) -> list[Call]:
-        """Return the calls that can be sent now, each write with its number."""
+        """Return the calls that can be sent now, assigning sequence numbers to writes."""
         self._now = now
         calls: list[Call] = []
         homeless: list[Call] = []
@@ -280,7 +280,7 @@ class CallQueue:
         call.reply = reply
         session = call.session
         if session is not None and call.first_sent > session.renewed_at:
-            session.renewed_at = call.first_sent  # every write is a sign of life
+            session.renewed_at = call.first_sent  # every write renews the session
         self._end(call)
 
     def _fail(self, call: Call, error: ClientError) -> None:
@@ -302,9 +302,9 @@ class CallQueue:
             call.session.answered(call.sequence)
 
     def refused(self, call: Call, text: bytes) -> Verdict:
-        """Take an error reply; returns what it says of the attempt.
+        """Handle an error reply, and return what it says about the attempt.
 
-        Afterwards the call is done, or is to be tried again.
+        Afterwards the call is either done or due for a retry.
         """
         verdict = judge(call.early or text)
         words = (call.early or text).decode(errors="replace")
@@ -336,7 +336,7 @@ class CallQueue:
         return verdict
 
     def take_before(self, call: Call, reply: Any) -> bool:
-        """Take an answer that comes before a transaction's own; False when it can't be one."""
+        """Handle a reply that precedes EXEC's. Return False if it is neither OK, QUEUED nor an error."""
         if isinstance(reply, ErrorReply):
             call.early = call.early or reply.text
             return True
@@ -348,7 +348,7 @@ class CallQueue:
         return False
 
     def unanswered(self, calls: Iterable[Call], reason: str) -> None:
-        """Take calls that were sent and to which no answer will come any more."""
+        """Fail or requeue calls that were sent and will never get a reply."""
         again: list[Call] = []
         for call in calls:
             if call.done:
@@ -361,7 +361,7 @@ class CallQueue:
         self.requeue(again)
 
     def requeue(self, again: Iterable[Call]) -> None:
-        """Put calls back before everything that waits, in their order."""
+        """Put calls back at the head of their queues, in order."""
         again = [call for call in again if not call.done]
         homeless = [call for call in again if call.kind is Kind.ONCE and call.session is None]
         self._held.extendleft(reversed(homeless))
@@ -393,7 +393,7 @@ class CallQueue:
         return NotApplied(f"gave up: {self._explain(reason)}")
 
     def _explain(self, reason: str) -> str:
-        """Put what is known of the servers before the reason why the last attempt came to nothing."""
+        """Prefix `reason` with a diagnosis if only a minority of the servers is reachable."""
         minority = "" if self.closed else self._server_selector.describe_minority()
         if not minority or minority in reason:
             return reason

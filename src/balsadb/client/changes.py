@@ -1,4 +1,4 @@
-"""Changes of keys, in the order of the log and without a gap."""
+"""The change feed: changes to keys, in log order and without gaps."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from balsadb.client.operations import Operation, Wait
 
 
 class Change(NamedTuple, Generic[Text]):
-    """What a write, an expiry or a transaction has done to a key."""
+    """One change to a key, by a write, a transaction or expiry."""
 
     revision: int
-    """All changes of one moment have the same one, and later ones a greater one."""
+    """The change's position in the log. Changes made atomically share a revision."""
     key: Text | None
-    """None: a whole database was emptied or exchanged, so read all keys again."""
+    """The key, or None if a whole database was flushed or swapped; then read all keys again."""
     type: str
-    """What the key holds: string, hash, list, set, zset, stream, or none when it is gone."""
+    """The key's type: string, hash, list, set, zset or stream, or none if it was deleted."""
     value: Text | None
-    """Of a string. Collections have to be read."""
+    """The new value of a string. None for collections, which must be read separately."""
 
 
 def _read(reply: Any) -> tuple[int, Iterable[Any]]:
@@ -31,21 +31,22 @@ def _read(reply: Any) -> tuple[int, Iterable[Any]]:
 
 
 class Changes(Generic[Text]):
-    """What follows keys."""
+    """The Clerk's methods for watching keys."""
 
     @Method
     def revision(self) -> Operation[int]:
-        """Return a revision for `watch`: what is read from now on has all changes up to it."""
+        """Return the current revision, for `watch`. Later reads include all changes up to it."""
         return Operation(command(Kind.READ, b"CHANGES", b"", b"$"), lambda reply: _read(reply)[0])
 
     @Scan
     def watch(
         self, prefix: Word = b"", since: int | None = None
     ) -> Callable[[int], Operation[tuple[int, Iterable[Change[Text]]]]]:
-        """Go without end through the changes of all keys with a prefix, those behind a revision or new ones.
+        """Iterate forever over the changes to keys that start with `prefix`, after revision `since`.
 
-        A server that dies is a pause. Changes that are no longer kept raise a `CommandError` with the code
-        COMPACTED: take a new `revision`, read the keys, and go on from there.
+        Without `since`, only new changes are yielded. The iterator survives server failures without gaps. If
+        the changes are no longer retained, it raises a `CommandError` with the code COMPACTED: get a new
+        `revision`, read the keys again, and watch from there.
         """
 
         def part(reached: int) -> Operation[tuple[int, Iterable[Change[Text]]]]:

@@ -1,6 +1,6 @@
-"""The Clerk without sockets and clocks: which server to try, when, and what each outcome means.
+"""The Clerk's I/O-free core: which server to try, when, and what each outcome means.
 
-A front feeds it events and carries out its actions:
+A frontend feeds it events and performs its actions:
 
     submit, abandon              a caller wants something, or no longer
     connected, connect_failed    what became of a `Connect`
@@ -10,16 +10,16 @@ A front feeds it events and carries out its actions:
     actions() -> Connect | Send | Close | Probe, in this order to be carried out
     finished() -> calls whose `reply` or `error` is now known
 
-Time is an argument (seconds of any clock that only goes forward) and randomness is injected, so a test can
-play every race. One connection at a time carries new calls, pipelined; an older one lives on only until its
-answers are in.
+Time is an argument (seconds of any monotonic clock) and randomness is injected, so a test can play out every
+race. New calls are pipelined on one connection at a time; an older connection stays open only until its
+replies are in.
 
-**What may be repeated** (rule S3). A call that was never handed to a connection, or that a server refused
-definitely, is tried again elsewhere until its deadline; if that passes, it certainly did not happen:
-`NotApplied`. A *read* has no effect, so it is simply asked again. A *write* whose connection broke, whose
-answer did not come in time, or that was answered `-UNKNOWN`, may have happened: its outcome is open. In a
-session it is sent again under its number, and the session tells what became of it; if the deadline or the
-session's end comes first, it is `OutcomeUnknown`, whatever other attempts said.
+**What may be retried** (rule S3). A call that was never sent, or that a server definitely rejected, is
+retried elsewhere until its deadline; after that it fails with `NotApplied`. A *read* has no effect, so it is
+simply sent again. A *write* whose connection broke, whose reply timed out, or that was answered `-UNKNOWN`
+has an unknown outcome. In a session it is resent with the same sequence number, and the session reveals the
+outcome. If the deadline passes or the session expires first, it fails with `OutcomeUnknown`, whatever other
+attempts returned.
 """
 
 from __future__ import annotations
@@ -55,14 +55,14 @@ ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 """Every node answers it at once, with all members, the leader first."""
 
 TLS_ALERT: Final = b"\x15\x03"
-"""How the answer begins of a server that speaks TLS and complains in it."""
+"""The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
 
 _TRY_ELSEWHERE: Final = frozenset((Verdict.NOT_APPLIED, Verdict.OPEN))
 _NOT_EXECUTED: Final = frozenset((Verdict.ANSWERED, Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 
 
 class ClerkCore:
-    """See the module's text. Not thread-safe; fronts take care of that."""
+    """The Clerk's connection and retry state machine. Not thread-safe; the frontends serialize access."""
 
     def __init__(
         self,
@@ -73,13 +73,12 @@ class ClerkCore:
         secure: bool = False,
         database: int = 0,
     ) -> None:
-        """`secure`: the connections speak TLS."""
+        """`secure` is True if the connections use TLS."""
         self.options = options
         greetings = [] if credentials is None else [credentials.encoded()]
         self._greetings = greetings + ([encode("SELECT", database)] if database else [])
-        """What logs a new connection in and chooses its database; nothing else is sent before all is
-        answered."""
-        self._shut_out: dict[Address, CommandError] = {}  # refused log-ins since the last accepted one
+        """The AUTH and SELECT commands of a new connection. Nothing else is sent until they succeed."""
+        self._shut_out: dict[Address, CommandError] = {}  # rejected handshakes since the last accepted one
         self.server_selector = ServerSelector(servers, options, random)
         self.call_queue = CallQueue(options, random, self.server_selector)
         self.retries = 0
@@ -90,9 +89,9 @@ class ClerkCore:
         self._current: Link | None = None
         self._actions: list[Action] = []
         self._numbers = 0
-        self._has_heard = False  # anything from any server
+        self._has_heard = False  # whether any server has ever replied
         self._secure = secure
-        self._speak_tls: dict[Address, bool] = {}  # of servers that closed a connection without a word
+        self._speak_tls: dict[Address, bool] = {}  # TLS probe results, by server
         self._asked_at = -inf
         self._now = -inf  # of the latest event
 
@@ -104,9 +103,9 @@ class ClerkCore:
         return self.call_queue.closed
 
     def submit(self, command: Command, deadline: float, owner: Any = None, ordered: bool = False) -> Call:
-        """Take a call. Raises `NotApplied` when too much is under way already.
+        """Queue a call. Raises `NotApplied` if too many calls or bytes are pending.
 
-        An `ordered` one is not sent before those that were submitted earlier.
+        An `ordered` call is not sent before the calls submitted earlier.
         """
         return self.call_queue.submit(command, deadline, owner, ordered)
 
@@ -115,7 +114,7 @@ class ClerkCore:
         self.call_queue.abandon(call)
 
     def end_session(self, now: float, owner: Any = None) -> Call | None:
-        """Have the database close the session, if that takes no more than one message.
+        """Close the session on the servers, if it is idle and a connection is open.
 
         Returns the call to wait for before `close()`. A session that is not closed ends after its ttl.
         """
@@ -157,9 +156,9 @@ class ClerkCore:
             self._use(link)
 
     def connect_failed(self, number: int, reason: str, now: float, lasting: bool = False) -> None:
-        """The connection could not be made; `reason` is a few words for people.
+        """Report that a connection could not be made; `reason` is a short phrase for error messages.
 
-        `lasting`: it will not go away soon, as when the port is wrong.
+        `lasting` marks a failure that is unlikely to go away soon, such as a wrong port.
         """
         self._now = now
         link = self._links.pop(number, None)
@@ -185,7 +184,7 @@ class ClerkCore:
         self.server_selector.begin_anew()
 
     def turned_away(self, number: int, text: bytes, now: float) -> None:
-        """A server did not let the front in, which logs in by itself; `text` is its error reply."""
+        """Report a rejected login, for a frontend that authenticates itself; `text` is the error reply."""
         self._now = now
         words = text.decode(errors="replace")
         link = self._links.get(number)
@@ -194,7 +193,7 @@ class ClerkCore:
         self.connect_failed(number, words, now)
 
     def _greeted(self, link: Link, replies: Iterable[object]) -> None:
-        """Take the first answers on a connection that has to log in or to choose its database."""
+        """Handle the replies to a new connection's AUTH and SELECT."""
         for reply in replies:
             if isinstance(reply, ErrorReply):
                 self._not_let_in(link, reply)
@@ -206,7 +205,7 @@ class ClerkCore:
     def _not_let_in(self, link: Link, refusal: ErrorReply) -> None:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
-            # Another server may have another password just now: they are told a new one after each other.
+            # Still try the other servers: during a password rotation, they change one at a time.
             chooses = self._greetings[-link.greetings].find(b"SELECT", 0, 16) > 0
             self._shut_out[link.address] = CommandError(words) if chooses else AuthenticationError(words)
         self._actions.append(Close(link.number))
@@ -233,16 +232,16 @@ class ClerkCore:
             self._greeted(link, replies)
 
     def awaits(self, number: int) -> bool:
-        """Tell whether an answer is to come on a connection."""
+        """Tell whether a reply is outstanding on a connection."""
         link = self._links.get(number)
         return link is not None and bool(link.sent)
 
     def expects(self, number: int) -> Call | Before | None:
-        """Return what the next answer on a connection is for; None for one of the core's own questions."""
+        """Return the call that the next reply belongs to; None for the core's own query."""
         return self._links[number].sent[0]
 
     def answered(self, number: int, reply: Any, now: float) -> None:
-        """The next answer has come, to a front that reads them with a parser of its own."""
+        """Report the next reply, for a frontend that has its own parser."""
         self._now = now
         link = self._links[number]
         self._heard(link)
@@ -310,13 +309,13 @@ class ClerkCore:
             self.probed(number, speaks_tls, now)
 
     def left(self, number: int, reason: str, now: float) -> None:
-        """The front has closed a connection of its own accord, which says nothing of the server."""
+        """Report that the frontend closed a connection itself, which is no failure of the server."""
         self._now = now
         if (link := self._links.get(number)) is not None:
             self._discard(link, reason, closed=True)
 
     def probed(self, number: int, speaks_tls: bool, now: float) -> None:
-        """It is known whether the server of a connection that was lost speaks TLS."""
+        """Report the result of a `Probe`: whether the server of a lost connection requires TLS."""
         self._now = now
         link = self._links.get(number)
         if link is None:
@@ -331,10 +330,10 @@ class ClerkCore:
         if link.is_open or link.sent:
             self._break(link, reason, closed=True)
         else:
-            self.connect_failed(link.number, reason, self._now)  # it was to log in yet
+            self.connect_failed(link.number, reason, self._now)  # it closed during the handshake
 
     def _is_not_understood(self, link: Link) -> None:
-        """A server speaks TLS and we do not, so it has understood nothing of what was sent."""
+        """Requeue the calls sent in plaintext to a TLS server, which can't have run any of them."""
         sent = [call for call in link.sent if isinstance(call, Call)]
         link.sent.clear()
         self.call_queue.requeue(sent)
@@ -345,7 +344,7 @@ class ClerkCore:
     # ------------------------------------------------------------------ time
 
     def wake_at(self) -> float | None:
-        """When `tick` must be called at the latest; None: not at all."""
+        """Return the latest time at which `tick` must be called; None for never."""
         when = self.call_queue.wake_at()
         if self._current is None and not self.call_queue.is_empty:
             when = min(when, self.server_selector.paused_until)
@@ -357,13 +356,12 @@ class ClerkCore:
         return None if when == inf else when
 
     def _silence(self, link: Link) -> float:
-        """For how long a server may say nothing; longer when the next answer is that of a command that
-        waits."""
+        """Return how long a connection may stay silent, which is longer during a blocking command."""
         next = link.sent[0]
         return self.options.answer_timeout + (next.command.seconds if isinstance(next, Call) else 0)
 
     def tick(self, now: float) -> None:
-        """Give up what has waited too long, and keep the session alive."""
+        """Time out connections and calls, and keep the session alive."""
         self._now = now
         for link in list(self._links.values()):
             if not link.is_open:
@@ -380,7 +378,7 @@ class ClerkCore:
 
     def _flying(self) -> list[tuple[Call, str]]:
         """Return the calls that were sent, each with its server."""
-        # A call that is given up keeps its place: the answer may still come and must not go to the next one.
+        # A timed-out call stays in `sent`, so that its late reply is not matched to the next call.
         return [
             (call, format_address(*link.address))
             for link in self._links.values()
@@ -391,7 +389,7 @@ class ClerkCore:
     # ------------------------------------------------------------------ what to do
 
     def actions(self, now: float) -> list[Action]:
-        """Return what the front must do now, in order."""
+        """Return the actions that the frontend must perform now, in order."""
         self._now = now
         if not self.call_queue.is_empty:
             self._send_waiting(now)
@@ -436,7 +434,7 @@ class ClerkCore:
             self._actions.append(Send(link.number, b"".join(parts)))
 
     def _link_to(self, address: Address, to_leader: bool = False) -> Link:
-        """Return the connection to a server, open or on its way; there is at most one."""
+        """Return the one connection to a server, starting to connect if there is none."""
         for link in self._links.values():
             if link.address == address:
                 return link
@@ -449,12 +447,12 @@ class ClerkCore:
     # ------------------------------------------------------------------ which server
 
     def _break(self, link: Link, reason: str, closed: bool = False) -> None:
-        """A connection is unusable: what was sent over it has an open outcome."""
+        """Drop an unusable connection. The calls in flight on it have an unknown outcome."""
         was_current = link is self._current
         self._discard(link, f"{format_address(*link.address)}: {reason}", closed)
         if was_current:
-            # A connection that worked and was closed by the other side says little of the server: between the
-            # two there may be something that cuts connections. One that is gone does not take the next one.
+            # If a working connection was closed remotely, try the same server again: a proxy or firewall may
+            # have cut it. A dead server will refuse the new connection.
             self._move_on(link.address, again=closed and link.heard)
 
     def _discard(self, link: Link, reason: str, closed: bool = False) -> None:
@@ -464,14 +462,15 @@ class ClerkCore:
         self._forget(link, closed)
 
     def _move_on(self, address: Address, again: bool = False) -> None:
-        """The current connection failed us, and with it its server unless that is to be tried `again`."""
+        """Fail over from the current connection to the next server, or to the same one if `again`."""
         self._retire_current()
         self.moves += 1
         self._asked_at = -inf
         self.server_selector.failed(address, self._now, again)
         for link in self._links.values():
             if link.to_leader:
-                self.server_selector.candidate = link.address  # it is on its way
+                # A connection to the leader is already being made.
+                self.server_selector.candidate = link.address
 
     def _use(self, link: Link) -> None:
         self._retire_current()
@@ -492,7 +491,7 @@ class ClerkCore:
             self._current = None
 
     def _learn_members(self, link: Link, reply: object) -> None:
-        """Follow changes of the membership, and move to the leader unless this is its connection already."""
+        """Update the member list from a CLUSTER SLOTS reply, and switch to the leader if needed."""
         members = read_members(reply)
         if self.options.discover:
             self.server_selector.learn(members)

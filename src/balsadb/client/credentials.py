@@ -23,7 +23,7 @@ class Credentials:
 
 
 def make_credentials(username: str | None, password: str | bytes | None) -> Credentials | None:
-    """Return what a caller gave, or None when that is nothing. Raises UsageError for half of it."""
+    """Return the given credentials, or None if there are none. Raises UsageError if incomplete."""
     if password is None:
         if username is not None:
             raise UsageError(f"a password is missing for the user {username!r}")

@@ -1,6 +1,6 @@
-"""What the Clerk knows about commands: how to write them, which may be repeated, how their answers look.
+"""Encodes commands, classifies them by whether they may be retried, and converts replies.
 
-The safe answer is always the default: a command that is not known to be a read is taken for a write.
+The default is the safe one: a command that is not known to be a read is treated as a write.
 """
 
 from __future__ import annotations
@@ -20,22 +20,23 @@ COMMAND_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of one command. The server closes the connection on a longer one, and with it every other call."""
 
 ONCE_ARGUMENTS = 4
-"""Words that a session adds to a command: ONCE, the session's id, and two numbers."""
+"""Arguments that a session adds to a command: ONCE, the session id, and two sequence numbers."""
 ONCE_BYTES = 4096
-"""Bytes that they may take, generously."""
+"""A generous bound on the bytes that the ONCE arguments take."""
 TRANSACTION_COMMANDS_MAX = 65_536
 """Commands of one transaction, as the server counts them."""
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of all commands of one transaction."""
 
 Word = str | bytes | int
-"""What a caller may pass as key, value or argument. Texts are sent as UTF-8.
+"""A key, value or argument as a caller may pass it. `str` is sent as UTF-8.
 
-That is for type checkers. Functions that are compiled take any object, else they would refuse a `bytearray`,
-and do so in other words than `to_bytes`."""
+This type is for type checkers only. Compiled functions take `object`, because mypyc would otherwise reject a
+`bytearray`, and with another message than `to_bytes`.
+"""
 
 READS = frozenset(
-    # Commands without effect: asking twice does no harm, so they are repeated after a lost connection.
+    # Commands without side effects, which are safe to retry after a lost connection.
     b"BITCOUNT BITFIELD_RO BITPOS CHANGES CLUSTER COMMAND DBSIZE DUMP ECHO EVALSHA_RO EVAL_RO EXISTS "
     b"EXPIRETIME FCALL_RO GEODIST GEOHASH GEOPOS GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GET GETBIT "
     b"GETRANGE HEXISTS HEXPIRETIME HGET HGETALL HKEYS HLEN HMGET HPEXPIRETIME HPTTL HRANDFIELD HSCAN "
@@ -51,8 +52,10 @@ NODE_COMMANDS = frozenset(
     b"ACL BGREWRITEAOF BGSAVE CONFIG DEBUG FAILOVER LATENCY MEMORY MODULE ONCE RAFT REPLICAOF SAVE SESSION "
     b"SHUTDOWN SLAVEOF SLOWLOG WAIT WAITAOF".split()
 )
-"""Commands that have an effect but concern one node or the cluster, so that no session can hold them. All
-others are taken for writes of data."""
+"""Administrative commands, which have an effect but can't run in a session.
+
+All other commands are treated as data writes.
+"""
 
 RAFT_READS = frozenset(b"STATUS MEMBERS DIGEST HELP".split())
 """Forms of RAFT that change nothing. (RAFT DIGEST goes through the log but leaves the data as it is.)"""
@@ -62,30 +65,32 @@ CONNECTION_STATE = frozenset(
     b"READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE UNWATCH "
     b"WATCH".split()
 )
-"""Commands that change what a connection means. A Clerk shares one connection among all its callers and
-replaces it at will, so these would strike strangers or be lost without a word."""
+"""Commands that change connection state.
+
+A Clerk shares its connection among callers and may replace it at any time, so these would affect other
+callers or be lost silently.
+"""
 
 TIMEOUT_AT = {
     **dict.fromkeys(b"BLMOVE BLPOP BRPOP BRPOPLPUSH BZPOPMAX BZPOPMIN".split(), -1),
     **dict.fromkeys(b"BLMPOP BZMPOP".split(), 1),
 }
-"""Commands that may wait, and where the seconds stand among their words."""
+"""Blocking commands, each with the position of its timeout argument in seconds."""
 BLOCKING_READS = frozenset((b"XREAD", b"XREADGROUP"))
-"""Commands that may wait, with milliseconds behind BLOCK."""
+"""Blocking commands whose timeout follows BLOCK, in milliseconds."""
 
 MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
 
 class Kind(Enum):
-    """What may be done when an answer is lost."""
+    """Whether a command may be retried after its reply was lost."""
 
     READ = 1
-    """Without effect, so it is asked again. The session's own commands are of this kind: they are made to be
-    repeated."""
+    """Idempotent, so it is retried. This includes the commands that open and renew a session."""
     ONCE = 2
-    """A write in a session, so it is asked again under the same number and runs once."""
+    """A write in a session, which is retried with the same sequence number and runs once."""
     PLAIN = 3
-    """Neither; it is never repeated once its fate is open."""
+    """A write outside a session, which is never retried once its outcome is unknown."""
 
 
 class Command:
@@ -96,17 +101,17 @@ class Command:
     def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
         self.kind = kind
         self.count = count
-        """Words of the command."""
+        """Number of arguments, including the command name."""
         self.body = body
-        """The words, encoded, without the array's header that tells their count."""
+        """The encoded arguments, without the array header."""
         self.lead = lead
-        """What is sent before it: MULTI and the commands of the transaction."""
+        """For a transaction, what is sent before EXEC: MULTI and the queued commands."""
         self.led = led
-        """Answers that come before the command's own."""
+        """Number of replies that precede this command's own."""
         self.size = len(lead) + len(body)
-        """Bytes, nearly."""
+        """Approximate encoded size in bytes."""
         self.seconds = 0.0
-        """How long it may wait at the server until there is something for it."""
+        """How long the command may block on the server."""
 
     def encoded(self) -> bytes:
         """Return what goes over the wire outside a session."""
@@ -127,7 +132,7 @@ def to_bytes(word: object) -> bytes:
 
 
 def bulk(word: bytes) -> bytes:
-    """Encode one word of a command."""
+    """Encode one argument as a bulk string."""
     return b"$%d\r\n%b\r\n" % (len(word), word)
 
 
@@ -138,7 +143,7 @@ def encode(*words: object) -> bytes:
 
 
 def command(kind: Kind, *words: object) -> Command:
-    """Encode one command for a Clerk, with the same checks."""
+    """Encode one command as a `Command`, with the size checks of `encode`."""
     argv = [word if type(word) is bytes else to_bytes(word) for word in words]
     return Command(kind, len(argv), _body(argv))
 
@@ -176,7 +181,7 @@ def _check_sizes(argv: list[bytes], total: int) -> None:
 
 
 def classify(words: tuple[object, ...]) -> Kind:
-    """Say what may be done when the answer to a command is lost. Refuse what can't share a connection."""
+    """Return a command's retry `Kind`. Raises UsageError for commands that change connection state."""
     if not words:
         raise UsageError("execute() needs a command, such as execute('GET', 'key')")
     name = to_bytes(words[0]).upper()
@@ -194,7 +199,8 @@ def classify(words: tuple[object, ...]) -> Kind:
 def to_python(reply: Reply) -> Any:
     """Return an answer in Python's own types; an error inside an array becomes a `CommandError` value."""
     match reply:
-        case bytes() | int() | None:  # most are, and compiled code asks for the other classes by name
+        # The common case first: compiled code looks up the other classes by name.
+        case bytes() | int() | None:
             return reply
         case Status(text):
             return text
@@ -211,7 +217,7 @@ def to_python(reply: Reply) -> Any:
 
 
 def to_text(value: Any) -> Any:
-    """Return a result with texts in the place of bytes. Raises UnicodeDecodeError, which has the bytes."""
+    """Decode all `bytes` in a result to `str`. Raises UnicodeDecodeError, which carries the bytes."""
     match value:
         case bytes():
             return value.decode()

@@ -1,7 +1,7 @@
-"""What fork() must not share: connections, sessions and locks belong to the process that made them.
+"""Fork safety: connections, sessions and locks belong to the process that created them.
 
-A child gets a copy of all that. Used there, it would read the parent's answers and write into its requests.
-So the holders of such things are told in the child, before anything else runs there.
+A child inherits copies of them. Using those would steal the parent's replies and corrupt its requests. So
+their holders are notified in the child, before anything else runs there.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from weakref import WeakSet
 
 
 class Holder(Protocol):
-    """An object that holds what belongs to one process."""
+    """An object with resources that must not be used in a forked child."""
 
     def _let_go(self) -> None:
-        """Have nothing more to do with it, without a word to the other end and without taking a lock.
+        """Abandon the resources, without sending anything to the server and without taking a lock.
 
         A lock may be held by a thread that only the parent has.
         """

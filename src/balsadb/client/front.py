@@ -1,4 +1,4 @@
-"""What both fronts of the Clerk are told by their users, and how they read answers for them."""
+"""The base class of both Clerk frontends: their settings, and the decoding of replies."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ else:
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT = 10.0
-"""Seconds that a call may take in all, unless the Clerk says otherwise."""
+"""Default limit for one call in seconds, retries included."""
 
 
 Servers: TypeAlias = "str | Iterable[str] | None"
 
 
 class Settings(TypedDict, total=False):
-    """What a Clerk takes by name and its type does not depend on."""
+    """The keyword arguments of a Clerk that don't affect its type parameter."""
 
     timeout: float | None
     options: ClerkOptions | None
@@ -48,7 +48,7 @@ class Settings(TypedDict, total=False):
 
 
 class Front(Generic[Text]):
-    """See the module's text. Values are answered as `Text`: `bytes`, or `str` where that is asked for."""
+    """Base of `Clerk` and `BlockingClerk`. `Text` is `bytes`, or `str` with `decode_responses`."""
 
     def __init__(
         self,
@@ -82,17 +82,17 @@ class Front(Generic[Text]):
         self._begin()
 
     def _begin(self) -> None:
-        """Make what belongs to this process."""
+        """Initialize the per-process state."""
         raise NotImplementedError
 
     def _make_core(self, known: list[Address] | None = None) -> ClerkCore:
-        """Make one that begins with the servers that were given, or with those that are `known` since."""
+        """Create a core that starts with the `known` servers, or else with the configured ones."""
         addresses = known or self._addresses
         chance, secure = random.SystemRandom(), self._tls is not None
         return ClerkCore(addresses, self._options, chance, self._credentials, secure, self._database)
 
     def __reduce__(self) -> tuple[Callable[[], Self], tuple[()]]:
-        """Say what makes another Clerk like this one, as for a process that can't get it by fork()."""
+        """Pickle the settings only, so that a spawned process gets an equivalent Clerk."""
         settings: dict[str, Any] = {
             "timeout": self.timeout,
             "options": self._options,
@@ -106,7 +106,7 @@ class Front(Generic[Text]):
 
     @property
     def timeout(self) -> float | None:
-        """Seconds that a call may take in all; None: no limit, also until there is a server."""
+        """The limit for one call in seconds, retries included. None waits forever, even for a server."""
         return None if self._patience == inf else self._patience
 
     @timeout.setter
@@ -118,6 +118,6 @@ class Front(Generic[Text]):
         self._patience = seconds
 
     def _read(self, operation: Operation[T], reply: Any) -> T:
-        """Return what the caller gets for an answer."""
+        """Convert a reply into the operation's result."""
         value = operation.read(reply)
         return cast(T, to_text(value)) if self._decodes else value

@@ -1,13 +1,13 @@
-"""One definition of a command for both fronts and for batches.
+"""Descriptors that define a command once for `Clerk`, `BlockingClerk` and `Batch`.
 
     class Lists(Generic[Text]):
         @Method
         def llen(self, name: Word) -> Operation[int]:
 
-A function that returns an operation becomes a method that runs it: `clerk.llen("l")` is an `int` in a
-`BlockingClerk`, to be awaited in a `Clerk`, and in a `Batch` it adds the operation and returns the batch.
-Type checkers see that by `__get__`. Each class that offers the commands says how they are run, and gets
-functions of its own for them when it is made, so that nothing is looked up at a call.
+A function that returns an operation becomes a method that runs it. `clerk.llen("l")` returns an `int` on a
+`BlockingClerk` and a coroutine on a `Clerk`; on a `Batch` it queues the operation and returns the batch. The
+`__get__` overloads tell type checkers so. Each class defines how operations are run and gets plain functions
+when it is created, so that calls don't go through a descriptor.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ class Method(Generic[P, T]):
 
 
 class Scan(Generic[P, T]):
-    """A method that goes through everything of which the operations return one part after the other.
+    """A method that iterates over the results of a cursor-based command.
 
-    The function returns what makes the operation for a cursor; its result is the next cursor, and a part.
+    The function returns a factory from cursor to operation. Each operation returns (next cursor, page).
     """
 
     def __init__(
@@ -66,14 +66,16 @@ class Scan(Generic[P, T]):
 
 
 class Offering:
-    """Base of the classes that offer the commands. Such a class defines `_as_method`, and `_as_scan` if it
-    has the methods that go through something."""
+    """Base of the classes that expose the commands.
+
+    A subclass defines `_as_method`, and also `_as_scan` if it supports the iterating methods.
+    """
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         own = vars(cls)
         for kind, run in (Method, own.get("_as_method")), (Scan, own.get("_as_scan")):
-            if run is None:  # a program's own subclass, which inherits the functions
+            if run is None:  # a user's subclass, which inherits the functions
                 continue
             for base in cls.__mro__:
                 for name, found in list(vars(base).items()):

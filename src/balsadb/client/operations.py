@@ -1,6 +1,6 @@
-"""What the methods of both fronts mean: for each, the command to send and the way to read its answer.
+"""The operations behind the frontends' methods: for each, a command and a parser for its reply.
 
-What callers may pass stands there; here it is any object, see `encoding.Word`.
+The frontends declare the argument types. Here they are `object`; `encoding.Word` says why.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from balsadb.errors import UsageError
 T = TypeVar("T")
 
 WAIT_LEFT_MIN = 0.01
-"""A command that waits is not sent again for less, in seconds."""
+"""A blocking command is not reissued with less than this many seconds left."""
 
 
 class Wait:
-    """How long a command may wait until there is something for it."""
+    """The timeout of a blocking command, and how to reissue the command with a shorter one."""
 
     __slots__ = ("_kind", "_per_second", "_place", "_words", "is_whole", "seconds")
 
@@ -40,15 +40,15 @@ class Wait:
         self._kind = kind
         self._words = words
         self._place = place
-        """Of the time among the words."""
+        """Position of the timeout among the arguments."""
         self._per_second = per_second
         self.seconds = seconds
-        """Infinity: without an end."""
+        """The total timeout; infinity for none."""
         self.is_whole = b"$" in words or "$" in words
-        """True: sent anew it would miss what came since, as XREAD from the end of a stream on does."""
+        """True if the wait must not be split, since reissuing would miss data, as with XREAD from `$`."""
 
     def command(self, seconds: float) -> Command:
-        """Return the command with another time: of a millisecond at least, since 0 is without an end."""
+        """Return the command with a timeout of `seconds`: at least 1 ms, because 0 blocks forever."""
         words, milliseconds = list(self._words), 0 if seconds == inf else max(1, round(seconds * 1000))
         words[self._place] = milliseconds if self._per_second == 1000 else b"%.3f" % (milliseconds / 1000)
         made = command(self._kind, *words)
@@ -56,7 +56,7 @@ class Wait:
         return made
 
     def rounds(self, options: ClerkOptions, clock: Callable[[], float]) -> Iterator[Command]:
-        """Yield what to send, again and again until the time is over."""
+        """Yield the command again and again, with partial timeouts, until the total timeout is over."""
         longest = inf if self.is_whole else min(options.wait_interval, options.session_ttl / RENEWALS)
         end, left = clock() + self.seconds, self.seconds
         yield self.command(min(left, longest))
@@ -65,7 +65,7 @@ class Wait:
 
 
 def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
-    """Return what to know of a command that may wait; None when it does not, or its time makes no sense."""
+    """Return the `Wait` of a blocking command; None if it does not block or its timeout is invalid."""
     name, place, per_second = to_bytes(words[0]).upper(), 0, 1
     if name in BLOCKING_READS:
         upper = [to_bytes(word).upper() for word in words]
@@ -92,14 +92,14 @@ class Operation(Generic[T]):
         self.read = read
         """Turns the answer into what the caller gets."""
         self.says_nothing = says_nothing
-        """True: to have happened is all there is to say, so that a lost answer is none the worse."""
+        """True if the reply carries no information, so that `ReplyLost` counts as success."""
         self.wait: Wait | None = None
-        """Of a command that may wait; a front then sends what this makes."""
+        """Set for a blocking command; the frontend then sends `wait.rounds` instead of `command`."""
         self.patience = inf
-        """Seconds that it may take, where the Clerk would be more patient."""
+        """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
 
     def at_once(self) -> Operation[T]:
-        """Return the same operation without a wait."""
+        """Return a non-blocking version of this operation."""
         return self if self.wait is None else Operation(self.wait.command(0), self.read)
 
 
@@ -112,7 +112,7 @@ def _as_int(reply: Any) -> int:
 
 
 def as_it_is(reply: Any) -> Any:
-    """The answer is the result."""
+    """Return the reply unchanged."""
     return reply
 
 
@@ -136,7 +136,7 @@ def put(
 
 
 def _expiry(ttl: object) -> tuple[bytes, ...]:
-    """Return the words of SET that let a key expire after `ttl` seconds."""
+    """Return the SET arguments for a time to live of `ttl` seconds."""
     if ttl is None:
         return ()
     seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
@@ -188,7 +188,7 @@ def mput(items: Mapping[Any, object]) -> Operation[None]:
 
 
 def scan(cursor: int, match: object, count: object) -> Operation[tuple[int, Iterable[Any]]]:
-    """Read one part of all keys: where to go on, and keys."""
+    """Read one page of keys, as (next cursor, keys)."""
     pattern = () if match is None else (b"MATCH", match)
     return Operation(command(Kind.READ, b"SCAN", cursor, *pattern, b"COUNT", count), _read_scan)
 
@@ -204,8 +204,7 @@ def execute(*words: object) -> Operation[Any]:
 
 
 def ask(read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:
-    """One of the commands in `commands/`: numbers among its words may have a fraction, and `read` gets an
-    answer in Python's own types."""
+    """Build an operation for `commands/`. Floats are allowed, and `read` gets the `to_python` reply."""
     argv = [name, *[repr(word).encode() if type(word) is float else word for word in words]]
     kind = Kind.READ if name in READS else Kind.ONCE
     return _operation(kind, argv, lambda reply: read(to_python(reply)))

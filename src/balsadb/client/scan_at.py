@@ -1,7 +1,7 @@
-"""A scan that belongs to a revision: it leaves out the keys that `watch` has from that revision on.
+"""A scan at a revision, which omits the keys that `watch` reports from that revision on.
 
-Servers keep no old keys. So behind each part of a scan the Clerk reads the changes up to that moment, and
-gives the keys of the part that are not among them.
+Servers keep no old versions. So after each page the Clerk reads the change feed up to that moment, and yields
+only the keys of the page that have not changed.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from balsadb.client.operations import Operation
 from balsadb.errors import CommandError
 
 _SPECIAL: Final = re.compile(rb"[*?\[\\]")
-"""What ends the beginning that all keys of a pattern have."""
+"""The glob characters, the first of which ends a pattern's literal prefix."""
 _MORE: Final = 1
-"""In the place of a cursor: the scan goes on."""
+"""A dummy cursor that tells the caller to continue the scan."""
 _UPROOTED: Final = "COMPACTED a database was emptied or exchanged since revision {}: take a new revision"
 
 Part = tuple[int, Iterable[Any]]
 
 
 class ScanAt:
-    """Returns one operation after the other, as a `Scan` wants them."""
+    """Produces the SCAN and CHANGES operations of a scan at a revision, for `Scan`."""
 
     def __init__(self, match: Word | None, count: int, revision: int) -> None:
         self._match = match
@@ -34,12 +34,12 @@ class ScanAt:
         self._revision = revision
         self._changed: set[bytes] = set()
         self._reached = revision
-        """The keys that have changed behind the revision, and up to which one they are known."""
+        """`_changed` holds the keys changed after the scan's revision, up to revision `_reached`."""
         self._cursor = 0
         self._keys: Iterable[bytes] | None = None
-        """Of the newest part, until they are given."""
+        """The keys of the current page, until they are yielded."""
         self._read_at: int | None = None
-        """A revision that has all changes from before they were read."""
+        """A revision taken after the current page was read."""
 
     def __call__(self, _: int) -> Operation[Part]:
         """Return the next operation."""

@@ -1,9 +1,8 @@
-"""Which servers there are, which one to try next, and when, and what is to be said of them when that fails.
+"""Tracks the servers, picks the next one to try and when, and describes failures to reach them.
 
-The servers that a caller gave are where a Clerk begins. Every server tells of all members, so the Clerk goes
-on working when all of the first ones have been replaced. An address that was given is trusted more than one
-that was told: it may lead round a proxy or through a translation of addresses, so it stays, unless the
-cluster named it as a member before and no longer does.
+A Clerk starts with the configured servers and discovers the other members, so it keeps working even when all
+the original ones have been replaced. A configured address is trusted more than a discovered one, since it may
+go through a proxy or NAT. It is dropped only if the cluster once listed it as a member and no longer does.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 
 MEMBERS_MAX: Final = 64
-"""Members that a server may tell of; a longer list is not believed."""
+"""A member list longer than this is ignored as implausible."""
 
 
 class Failure:
@@ -38,22 +37,22 @@ class ServerSelector:
             raise UsageError("a Clerk needs at least one server")
         self.given = list(dict.fromkeys(given))
         self.servers = list(self.given)
-        """All servers; the given ones first."""
+        """All servers, the configured ones first."""
         self.candidate = self.servers[0]
         """The one to use next."""
         self.paused_until = -inf
         """Nothing is tried before this time."""
-        # Since a server gave a real answer:
+        # Reset whenever a command gets a final reply:
         self._unreachable: dict[Address, Failure] = {}  # the last attempts to connect that failed
         self._answering: set[Address] = set()  # servers that answered, be it only with an error
-        self._tried: set[Address] = set()  # in vain, since a connection was last made
+        self._tried: set[Address] = set()  # failed since the last successful connect
         self._options = options
         self._random = random
-        self._failures = 0  # in a row, without a single answer in between
-        self._members: set[Address] = set()  # all that were ever named
+        self._failures = 0  # consecutive failures without a reply in between
+        self._members: set[Address] = set()  # addresses that the cluster has listed as members
 
     def failed(self, address: Address, now: float, again: bool = False) -> None:
-        """A server failed us: the next one is tried, or the same one `again`; after a while, with a pause."""
+        """Move on to the next server, or retry this one if `again`. Back off after each full round."""
         servers = self.servers
         if again and address in servers:
             self.candidate = address
@@ -67,7 +66,7 @@ class ServerSelector:
             self.paused_until = now + longest * self._random.uniform(0.5, 1.0)
 
     def succeeded(self) -> None:
-        """A server gave a real answer."""
+        """Reset the backoff, because a command got a final reply."""
         self._failures = 0
         if self._answering:
             self._answering.clear()
@@ -81,36 +80,36 @@ class ServerSelector:
         self._tried.add(address)
 
     def reached(self, address: Address) -> None:
-        """There is a connection to a server."""
+        """Record a successful connection to a server."""
         self._unreachable.pop(address, None)
         self._tried.clear()
 
     def heard(self, address: Address) -> None:
-        """A server said something."""
+        """Record that a server has sent data."""
         self._answering.add(address)
 
     def in_turn(self) -> list[Address]:
-        """Return all servers as they would be tried now."""
+        """Return all servers, in the order in which they would be tried now."""
         at = self.servers.index(self.candidate)
         return [*self.servers[at:], *self.servers[:at]]
 
     def begin_anew(self) -> None:
-        """Have all servers tried again before it is said that none can be reached."""
+        """Require every server to be tried again before the cluster counts as unreachable."""
         self._tried.clear()
 
     def is_out_of_reach(self, lasting: bool = False) -> bool:
-        """Tell whether every server was tried in vain, and each for a `lasting` reason if that is asked."""
+        """Tell whether every server has failed to connect; with `lasting`, each for a lasting reason."""
         return all(
             one in self._tried and (self._unreachable[one].lasting or not lasting) for one in self.servers
         )
 
     def describe(self) -> str:
-        """Say that no server can be reached."""
+        """Return the error message for when no server is reachable."""
         reasons = dict.fromkeys(failure.reason for failure in self._unreachable.values()) or ["no answer"]
         return f"no server answers at {format_addresses(self.servers)} ({'; '.join(reasons)})"
 
     def describe_minority(self) -> str:
-        """Say that some servers answer and can't be a majority; empty when it is not known to be so."""
+        """Return an error message if only a minority of the servers is reachable, else an empty string."""
         down = [one for one in self.servers if one in self._unreachable]
         total, left = len(self.servers), len(self.servers) - len(down)
         if not left or 2 * left > total:
@@ -125,7 +124,7 @@ class ServerSelector:
         )
 
     def learn(self, members: Sequence[Address]) -> None:
-        """Take what a server says of the members."""
+        """Update the server list from the members that a server reported."""
         if not members or len(members) > MEMBERS_MAX:
             return
         self._members.update(members)

@@ -1,4 +1,4 @@
-"""Where a client finds its servers, and what to call it when it does not."""
+"""Parses server addresses and URLs, and describes connection failures."""
 
 from __future__ import annotations
 
@@ -17,24 +17,23 @@ from balsadb.util.address import DEFAULT_SERVERS, parse_addresses
 SERVERS_VARIABLE = "BALSADB_SERVERS"
 
 SCHEMES = {"redis": 6379, "rediss": 6379, "balsadb": 7001, "balsadbs": 7001}
-"""How a URL may begin, and the port that it means when it names none."""
+"""The URL schemes, each with its default port."""
 _BEFORE_A_URL = re.compile(r",\s*(?=\w+://)")
 
 Found = TypeVar("Found")
 
 
 class Turns:
-    """In which order the addresses of a server's name are tried: each attempt begins with the next one.
+    """Rotates the resolved addresses of a host name, so that each attempt starts with the next one.
 
-    An attempt ends after a while, and then an address that never answers has kept those behind it from being
-    tried.
+    Otherwise an address that never answers would use up every attempt's timeout, and hide the others.
     """
 
     def __init__(self) -> None:
         self._attempts: Counter[tuple[str, int]] = Counter()
 
     def order(self, server: tuple[str, int], found: Sequence[Found]) -> list[Found]:
-        """Return what a name was found to mean just now, in the order of this attempt."""
+        """Return the resolved addresses `found`, rotated for this attempt."""
         first = self._attempts[server] % max(1, len(found))
         self._attempts[server] += 1
         return [*found[first:], *found[:first]]
@@ -42,13 +41,13 @@ class Turns:
 
 @dataclass(frozen=True)
 class Target:
-    """Where the servers are, and what else a URL says of them."""
+    """The server addresses, and the other settings that a URL carries."""
 
     addresses: list[tuple[str, int]]
     username: str | None = None
     password: str | None = field(default=None, repr=False)
     tls: bool = False
-    """True: with TLS. False: that is not said."""
+    """True if the URL's scheme requires TLS; False leaves it unspecified."""
     database: int = 0
     names_database: bool = field(default=False, compare=False)
 
@@ -74,7 +73,7 @@ def find_target(servers: str | Iterable[str] | None, what: str = "servers") -> T
 
 
 def _check_texts(servers: object, what: str) -> list[str]:
-    """Return what must be several texts; type checkers would tell, but not every program uses one."""
+    """Check at runtime that `servers` holds only strings, and return them as a list."""
     texts: list[str] = []
     for one in servers if isinstance(servers, Iterable) and not isinstance(servers, bytes) else [servers]:
         if isinstance(one, str):
@@ -86,7 +85,7 @@ def _check_texts(servers: object, what: str) -> list[str]:
 
 
 def _read_addresses(text: str, what: str) -> Target:
-    if "@" in text:  # not repeated, since there may be a password in it
+    if "@" in text:  # don't echo the text, which may contain a password
         raise UsageError(f"{what}: a user or password stands in a URL: redis://USER:PASSWORD@HOST:PORT")
     return Target(parse_addresses(text, what))
 
@@ -98,7 +97,7 @@ def _read_url(text: str, what: str) -> Target:
         raise UsageError(
             f"{what}: a URL begins with redis:// or, with TLS, rediss://, and not with {scheme}://"
         )
-    # From the right, since passwords are often written as they are.
+    # Split from the right, since passwords often contain an unescaped "@".
     login, _, place = rest.rpartition("@")
     hosts, _, database = place.partition("/")
     hosts, _, options = hosts.partition("?")
@@ -130,7 +129,7 @@ def _read_database(text: str, what: str) -> int:
 
 
 def is_lasting(error: OSError) -> bool:
-    """Tell whether a connection can't be made soon either: wrong port or name, or TLS that does not fit."""
+    """Tell whether a connection error is likely to persist: wrong port or host name, or a TLS mismatch."""
     return (
         isinstance(error, ConnectionRefusedError)
         or (isinstance(error, socket.gaierror) and error.errno == socket.EAI_NONAME)
@@ -145,7 +144,7 @@ def describe_failure(error: OSError) -> str:
     if isinstance(error, socket.gaierror):
         return "unknown host name"
     if isinstance(error, ConnectionRefusedError):
-        return "connection refused"  # several addresses of one name give a text of their own
+        return "connection refused"  # with several addresses per name, asyncio's own message differs
     if type(error).__module__ == "ssl":
         from balsadb.util.tls import describe  # ssl was imported to get here
 

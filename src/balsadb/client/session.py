@@ -1,11 +1,11 @@
-"""One session: the numbers of its writes, and how long it lives (rules S1 to S3).
+"""The client side of a session: the sequence numbers of its writes, and its lifetime (rules S1 to S3).
 
     opening --id--> open --SESSIONEXPIRED, or too long unheard--> over
 
-The Clerk names a session by a random nonce and the database makes the id out of it, so opening may be
-repeated, and an id never comes back once its session is over. Every write carries its number and the lowest
-number that the Clerk still wants an answer for; below that the database forgets replies and refuses to run
-anything, so that a copy that was delayed for long can't run after its caller was told something else.
+The Clerk sends a random nonce, from which the servers derive the session id. So opening is idempotent, and an
+id is never reused. Every write carries its sequence number and the lowest number that still awaits a reply.
+Below that, the servers discard replies and reject writes, so that a delayed duplicate can't run after its
+caller was told something else.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.client.encoding import Command, bulk
 from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
-"""Renewals that fall into one time to live, so that one may fail."""
+"""Renewals per time to live, so that one may fail."""
 
 
 class Session:
@@ -41,15 +41,15 @@ class Session:
         self.nonce = nonce
         self.ttl = ttl
         self.id = b""
-        """Empty while it is being opened."""
+        """The session id; empty while the session is being opened."""
         self.asked_at = 0.0
-        """When the first question for it was sent that got no answer; 0 when there was none."""
+        """When the first unanswered SESSION OPEN was sent; 0 if there was none."""
         self.is_over = False
-        """True: the database said so, or it is given up. Nothing is sent in it any more."""
+        """True once the session has expired or was abandoned. Nothing more is sent in it."""
         self.renewed_at = 0.0
-        """When the last message that renewed it was sent: it lives at least a ttl from then on."""
+        """When the last successful renewal was sent. The session lives at least `ttl` from then."""
         self.renewing = False
-        """True while a message that is to open or renew it is under way."""
+        """True while a SESSION OPEN or KEEPALIVE is in flight."""
         self.retry_at = 0.0
         """No renewal is tried before this time."""
         self._head = b""
@@ -65,7 +65,7 @@ class Session:
 
     @property
     def has_room(self) -> bool:
-        """Tell whether another number may be used now."""
+        """Tell whether the window of unanswered writes allows another sequence number."""
         return self._next < self._lowest + SESSION_WINDOW
 
     @property
@@ -79,22 +79,22 @@ class Session:
         return self._lowest
 
     def renew_at(self) -> float:
-        """When the database should hear of it again."""
+        """Return when the session should next be renewed."""
         return max(self.renewed_at + self.ttl / RENEWALS, self.retry_at)
 
     def may_be_over(self, now: float) -> bool:
-        """Tell whether the database may have ended it by now."""
+        """Tell whether the session may have expired on the servers."""
         return now >= self.renewed_at + self.ttl
 
     def next_number(self) -> int:
-        """Return the number for the next write, which waits for its answer from now on."""
+        """Allocate the sequence number of the next write."""
         number = self._next
         self._open.add(number)
         self._next += 1
         return number
 
     def encode(self, command: Command, number: int) -> bytes:
-        """Return what to send for a write that has a number."""
+        """Encode a write wrapped in ONCE, with sequence number `number`."""
         sequence, lowest = b"%d" % number, b"%d" % self._lowest
         return b"%b*%d\r\n%b$%d\r\n%b\r\n$%d\r\n%b\r\n%b" % (
             command.lead,

@@ -1,12 +1,11 @@
-"""What the blocking front does with plain sockets, for all threads of one process.
+"""The socket I/O of `BlockingClerk`, shared by all threads of a process.
 
-It decides nothing: it carries out the core's actions, and waits for events no longer than the core says. Of
-the threads that wait for an answer one does that work for all; the others sleep until their answer is in, or
-until it is their turn to work. So the calls of many threads share one connection, and no thread of our own is
-needed.
+It only performs the core's actions and waits for events. One of the threads that await a reply acts as the
+worker and does the I/O for all; the others sleep until their reply is in or they become the worker. So many
+threads share one connection, and no background thread is needed.
 
-A signal handler or a `__del__` can interrupt a thread anywhere, also in the middle of what stands here, and
-may want the Clerk itself. All that is locked and half done then. So it is known which threads are inside.
+A signal handler or `__del__` can interrupt a thread anywhere, even while it holds the lock, and then use the
+Clerk itself. To detect this re-entry, `Sockets` tracks which threads are inside it.
 """
 
 from __future__ import annotations
@@ -41,51 +40,51 @@ class _Connection:
     def __init__(self, number: int, targets: list[Any], tls: TlsClient | None) -> None:
         self.number = number
         self.tls = tls
-        """What goes between the socket and us, with TLS."""
+        """The TLS layer, or None for plaintext."""
         self.targets = targets
         """Addresses of the server's name that were not tried yet, as `getaddrinfo` gives them."""
         self.socket = socket.socket()
         self.is_open = False
         self.out = bytearray()
-        """What is to be sent as soon as there is room."""
+        """Bytes that wait for the socket to become writable."""
 
 
 class Sockets:
-    """See the module's text."""
+    """Drives one `ClerkCore` with non-blocking sockets, on behalf of any number of threads."""
 
     def __init__(self, core: ClerkCore, tls: SSLContext | None) -> None:
         self.core = core
         self.process = os.getpid()
-        """The process that owns this; 0: it can't be used any more."""
+        """The pid of the owning process; 0 once this object is unusable."""
         self.heir: dict[None, Sockets] = {}
-        """What was made in its place then. Its only item is set by the first thread that needs it."""
+        """The replacement once this object is unusable. A dict, so that `setdefault` picks one atomically."""
         self._tls = tls
         self._lock = threading.Lock()
         """Guards the core and the connections. It is not held while a thread waits."""
         self._changed = threading.Condition(self._lock)
-        """Calls are done, or no thread works."""
+        """Notified when calls finish or the worker thread leaves."""
         self._inside: set[int] = set()
         """Threads that are in `call` or `close`."""
         self._worker = 0
-        """The thread that does the work of all; 0: none."""
+        """Id of the thread that does the I/O for all; 0 for none."""
         self._selector = selectors.DefaultSelector()
         self._connections: dict[int, _Connection] = {}
         self._turns = Turns()
         self._waker: tuple[socket.socket, socket.socket] | None = None
-        """Wakes the thread that works when another one has a call for it."""
+        """A socket pair that wakes the worker thread when another thread submits a call."""
         self._asked_to_close = False
-        """True: by a thread that was inside, so it is done when that leaves."""
+        """True if `close` was called re-entrantly; the close happens when the interrupted call ends."""
         tell_when_forked(self)
 
     # ------------------------------------------------------------------ calls
 
     @property
     def is_entered(self) -> bool:
-        """Tell whether this very thread is in the middle of a call, which can't go on before we return."""
+        """Tell whether the current thread is already inside a call, which it has interrupted."""
         return threading.get_ident() in self._inside
 
     def call(self, commands: Sequence[Command], deadline: float) -> list[Call]:
-        """Have these done, and return their calls with what became of them."""
+        """Run commands, and return their finished calls."""
         me = threading.get_ident()
         calls: list[Call] = []
         try:
@@ -108,7 +107,7 @@ class Sockets:
         return calls
 
     def close(self) -> None:
-        """End what is under way, have the session closed, and close the connections. May be called twice."""
+        """Fail the pending calls, and close the session and the connections. Safe to call twice."""
         if self.is_entered:
             self._asked_to_close = True
             self._wake()
@@ -130,9 +129,9 @@ class Sockets:
             self._inside.discard(me)
 
     def _let_go(self) -> None:
-        """Leave all this as it is, for ever, and free what it holds of this process.
+        """Abandon this object permanently, and close its file descriptors.
 
-        Nothing is said to the servers: after a fork they talk to the parent, which must not notice.
+        Nothing is sent to the servers: after a fork the connections belong to the parent.
         """
         self.process = 0
         self._free()
@@ -146,10 +145,10 @@ class Sockets:
             end.close()
         self._waker = None
 
-    # ------------------------------------------------------------------ one works for all
+    # ------------------------------------------------------------------ the worker thread
 
     def _finish(self, calls: list[Call], me: int) -> None:
-        """Wait until these calls are done, and do the work when no other thread does."""
+        """Wait until `calls` are done, and become the worker if there is none."""
         try:
             with self._lock:
                 while self._worker and not _are_done(calls):
@@ -167,14 +166,14 @@ class Sockets:
                     self._changed.notify_all()
 
     def _work(self, calls: list[Call]) -> None:
-        """Do the work of all threads until these calls are done."""
+        """Do the I/O of all threads until `calls` are done."""
         if self._waker is None:
             self._waker = socket.socketpair()
             for end in self._waker:
                 end.setblocking(False)
             self._selector.register(self._waker[0], selectors.EVENT_READ)
-        # A server that went away while nothing was asked is noticed before anything is sent to it: a write
-        # sent into a dead connection would have an open outcome for nothing.
+        # Poll once before sending, to notice connections that closed while idle. A write sent on a dead
+        # connection would needlessly have an unknown outcome.
         seconds: float | None = 0.0
         while True:
             ready = self._selector.select(seconds)
@@ -182,7 +181,7 @@ class Sockets:
                 try:
                     self._step(ready)
                 except BaseException:
-                    # Ctrl-C may have struck in the middle of anything, so nothing here can be trusted now.
+                    # A KeyboardInterrupt may have left any of this state inconsistent.
                     self._let_go()
                     self._changed.notify_all()
                     raise
@@ -192,7 +191,7 @@ class Sockets:
             seconds = None if wake is None else max(0.0, wake - time.monotonic())
 
     def _step(self, ready: Iterable[tuple[selectors.SelectorKey, int]]) -> None:
-        """Take in what has come, and carry out what the core wants."""
+        """Handle the ready sockets, and perform the core's actions."""
         core = self.core
         for key, events in ready:
             self._take(key, events)
@@ -293,7 +292,7 @@ class Sockets:
                 self._flush(connection)
 
     def _flush(self, connection: _Connection) -> None:
-        """Send what there is room for, and be told when there is more."""
+        """Send as much as the socket accepts, and watch for writability if some is left."""
         out = connection.out
         try:
             while out:
@@ -308,7 +307,7 @@ class Sockets:
             self._selector.modify(connection.socket, events, connection)
 
     def _take(self, key: selectors.SelectorKey, events: int) -> None:
-        """Take in what has come over one connection."""
+        """Handle the selector events of one socket."""
         connection: _Connection | None = key.data
         if connection is None:
             with contextlib.suppress(BlockingIOError):
@@ -343,7 +342,7 @@ class Sockets:
             self._lose(number, "the server closed the connection")
 
     def _decrypt(self, connection: _Connection, data: bytes) -> bytes | None:
-        """Return what was sent to us in these bytes; b"" at its end, None when there is nothing in them."""
+        """Decrypt received bytes. Return b"" at the end of the stream, and None if they hold no data."""
         tls = connection.tls
         assert tls is not None
         try:

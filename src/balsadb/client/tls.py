@@ -1,12 +1,12 @@
-"""What a client is told about TLS, and the context that comes of it.
+"""A client's TLS settings, and the `SSLContext` made from them.
 
     Clerk(servers, tls=Tls(ca="ca.pem"))                    servers must show a certificate of this CA
     Clerk(servers, tls=Tls("ca.pem", "me.pem", "me.key"))   and they are shown one
     Clerk(servers)                                          as BALSADB_TLS_CA, _CERT and _KEY say
     Clerk(servers, tls=False)                               no TLS, whatever they say
 
-A server's certificate must hold the host by which it is reached, name or IP address. There is no way back to
-a connection without TLS: one that can't be made with it is not made.
+A server's certificate must match the host name or IP address that it is reached by. There is no fallback to
+plaintext.
 """
 
 from __future__ import annotations
@@ -30,19 +30,21 @@ _READ_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True)
 class Tls:
-    """Files in PEM format."""
+    """TLS settings of a Clerk: paths of PEM files."""
 
     ca: str = "system"
-    """The CAs by which servers are known; `system`: those that this machine trusts anyway."""
+    """The CA certificates that servers are verified against; `system` uses the system's trust store."""
     cert: str | None = None
-    """The certificate that is shown to servers which ask for one."""
+    """The client certificate, for servers that require one."""
     key: str | None = None
-    """Its private key, when it is in a file of its own."""
+    """The private key of `cert`, if it is in a separate file."""
 
 
 TlsSetting: TypeAlias = "Tls | SSLContext | bool | None"
-"""What a Clerk takes: files, a context of one's own, True for the system's CAs, False for no TLS, or None for
-what the environment says."""
+"""The `tls` argument of a Clerk.
+
+A `Tls`, an `SSLContext`, True for the system's CAs, False for no TLS, or None to follow the environment.
+"""
 
 
 def client_context(setting: TlsSetting = None) -> SSLContext | None:
@@ -61,7 +63,7 @@ def client_context(setting: TlsSetting = None) -> SSLContext | None:
 
 
 def from_environment() -> Tls | None:
-    """Return what the variables say; None when there are none of them."""
+    """Return the settings in the BALSADB_TLS_* variables, or None if they are unset."""
     ca, cert, key = (os.environ.get(name) or None for name in (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE))
     if key is not None and cert is None:
         raise UsageError("--tls-key is of no use without --tls-cert")
@@ -72,7 +74,7 @@ class TlsClient:
     """One end of a TLS connection without a socket: bytes in, bytes out."""
 
     def __init__(self, context: SSLContext, host: str) -> None:
-        """`host` is what the certificate must hold."""
+        """`host` is the name that the server's certificate must match."""
         import ssl
 
         self._want_read = ssl.SSLWantReadError
@@ -83,12 +85,12 @@ class TlsClient:
         self.begun = False
         """True once the handshake has begun."""
         self.done = False
-        """True once it is over."""
+        """True once the handshake is complete."""
         self.ended = False
-        """True when the other end has said that nothing more will come."""
+        """True once the peer has closed the TLS stream."""
 
     def anew(self) -> TlsClient:
-        """Return another one for another connection to the same host."""
+        """Return a fresh `TlsClient` for another connection to the same host."""
         return TlsClient(self._context, self._host)
 
     def begin(self) -> bytes:
@@ -97,12 +99,12 @@ class TlsClient:
         return self._shake_hands()
 
     def send(self, data: bytes) -> bytes:
-        """Return what is to be sent for these bytes."""
+        """Encrypt `data`, and return the bytes to send."""
         self._tls.write(data)
         return self._outgoing.read()
 
     def receive(self, data: bytes) -> tuple[bytes, bytes]:
-        """Take what has arrived; returns the bytes that were sent to us, and what is to be sent now.
+        """Process received bytes. Return the decrypted data, and the bytes to send in response.
 
         Raises `ssl.SSLError`.
         """

@@ -1,11 +1,10 @@
-"""What an error reply says about the command, as docs/errors.md tells it in a table.
+"""Classifies error replies by what they say about the command, as in the table of docs/errors.md.
 
-An error reply is about one *attempt*. What it says about the *call* depends on the attempts before it (rule
-S3): when one of them has an open outcome, only an answer that the state machine gave for this very sequence
-number of the session settles it; a refusal by the node that was asked does not.
+An error reply is about one *attempt*. What it means for the *call* depends on the earlier attempts (rule S3).
+If one of them has an unknown outcome, only the state machine's reply for that sequence number settles it; a
+rejection by the contacted node does not.
 
-The safe answer is always the default: a word that is not known is a refusal of this attempt, and settles
-nothing about earlier ones.
+The default is the safe one: an unknown error code rejects this attempt and says nothing about earlier ones.
 """
 
 from __future__ import annotations
@@ -18,19 +17,19 @@ class Verdict(Enum):
     """What an error reply says."""
 
     NOT_APPLIED = "certainly not applied"
-    """Not done by this attempt, neither now nor later; it may be tried again elsewhere or after a while."""
+    """This attempt did not and will not run. It may be retried elsewhere or later."""
     OPEN = "may have been applied"
-    """Done, to be done yet, or never: only a retry within the session can tell."""
+    """The outcome is unknown: only a retry within the session can tell."""
     EXPIRED = "session expired"
-    """Not done by this attempt: its session is no more, so nothing sent in it will be done any more."""
+    """This attempt did not run, because its session has expired. Nothing sent in it will run."""
     DONE = "applied, reply not kept"
-    """Done exactly once, but the reply to it is no longer there to be repeated."""
+    """The command ran exactly once, but its reply is no longer stored."""
     ANSWERED = "command refused"
-    """What the command itself answers: it changed nothing. The session repeats it as any other reply."""
+    """The command ran and failed, changing nothing. The session stores the error like any other reply."""
     NOT_LOGGED_IN = "not logged in"
-    """This attempt was turned down before its command was looked at: name or password is wrong or missing."""
+    """This attempt was rejected before its command ran: the credentials are wrong or missing."""
     REFUSED = "attempt refused"
-    """This attempt was turned down before its command was looked at; asking the same again is of no use."""
+    """This attempt was rejected before its command ran, and retrying would not help."""
 
 
 _BY_CODE: Final = {
@@ -52,7 +51,7 @@ _BY_CODE: Final = {
 }
 
 _BY_BEGINNING: Final = (
-    # Sentences that are more precise than their first word.
+    # Message prefixes that are more specific than their error code.
     (b"ERR max number of clients reached", Verdict.NOT_APPLIED),
     (b"ERR AUTH <password> called without any password", Verdict.NOT_LOGGED_IN),
     (b"EXECABORT Transaction discarded because of", Verdict.REFUSED),
@@ -68,7 +67,7 @@ _BY_BEGINNING: Final = (
     (b"ERR WATCH inside MULTI", Verdict.REFUSED),
     (b"ERR too many keys are watched", Verdict.REFUSED),
     (b"ERR Protocol error", Verdict.REFUSED),
-    # By the state machine, but about the request and not about what the number stands for.
+    # From the state machine, but about the ONCE wrapper and not the command with that sequence number.
     (b"ERR the sequence number ", Verdict.REFUSED),
     (b"ERR sequence numbers and acknowledgements ", Verdict.REFUSED),
     (b"ERR Command not allowed inside ONCE", Verdict.REFUSED),

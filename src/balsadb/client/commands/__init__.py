@@ -1,4 +1,4 @@
-"""The commands of Redis' types as methods, with the names, arguments and results that redis-py gives them.
+"""Redis commands as methods, with redis-py's names, arguments and results.
 
 Each is defined once, for `Clerk`, `BlockingClerk` and batches (`client/methods.py`).
 """
@@ -30,4 +30,4 @@ class Commands(
     Scripts[Text],
     Offering,
 ):
-    """All of them."""
+    """The command methods of all data types."""

@@ -1,4 +1,4 @@
-"""Bits of strings, and HyperLogLogs, which estimate how many different elements they were given."""
+"""Bitmap and HyperLogLog commands."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ def _given(*words: object) -> list[object]:
 
 
 class Bitmaps(Generic[Text]):
-    """See the module's text."""
+    """Methods for the bits of strings, and for HyperLogLogs."""
 
     @Method
     def setbit(self, name: Word, offset: int, value: int) -> Operation[int]:
-        """Set a bit; return what it was."""
+        """Set the bit at `offset` to `value`, and return its previous value."""
         return ask(as_it_is, b"SETBIT", name, offset, int(value))
 
     @Method
     def getbit(self, name: Word, offset: int) -> Operation[int]:
-        """Return a bit, which is 0 behind the end."""
+        """Return the bit at `offset`; 0 beyond the end of the string."""
         return ask(as_it_is, b"GETBIT", name, offset)
 
     @Method
     def bitcount(
         self, key: Word, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> Operation[int]:
-        """Return how many bits are 1, of all or between two bytes, or bits with the mode `BIT`."""
+        """Count the set bits, optionally from byte `start` to `end` (bit offsets with `mode="BIT"`)."""
         together("start and end", start, end)
         return ask(as_it_is, b"BITCOUNT", key, *_given(start, end, mode))
 
@@ -45,25 +45,25 @@ class Bitmaps(Generic[Text]):
         end: int | None = None,
         mode: str | None = None,
     ) -> Operation[int]:
-        """Return the position of the first bit that is 1, or 0; -1 when there is none."""
+        """Return the position of the first bit that equals `bit`, or -1 if there is none."""
         return ask(as_it_is, b"BITPOS", key, bit, *_given(start, end, mode))
 
     @Method
     def bitop(self, operation: str, dest: Word, *keys: Word) -> Operation[int]:
-        """Store what `AND`, `OR`, `XOR` or `NOT` makes of the bits of several keys; return the length."""
+        """Store the bitwise `AND`, `OR`, `XOR` or `NOT` of `keys` in `dest`, and return its length."""
         return ask(as_it_is, b"BITOP", operation, dest, *keys)
 
     @Method
     def pfadd(self, name: Word, *values: Value) -> Operation[int]:
-        """Count elements; return 1 if the estimate may have changed."""
+        """Add `values` to a HyperLogLog. Return 1 if its estimate may have changed, else 0."""
         return ask(as_it_is, b"PFADD", name, *values)
 
     @Method
     def pfcount(self, *sources: Word) -> Operation[int]:
-        """Return about how many different elements were counted, in all keys together."""
+        """Return the approximate cardinality of the union of the HyperLogLogs `sources`."""
         return ask(as_it_is, b"PFCOUNT", *sources)
 
     @Method
     def pfmerge(self, dest: Word, *sources: Word) -> Operation[bool]:
-        """Let a key have counted what several have."""
+        """Merge the HyperLogLogs `sources` into `dest`."""
         return ask(done, b"PFMERGE", dest, *sources)

@@ -1,4 +1,4 @@
-"""How arguments become words, and answers results, in the ways that many commands share."""
+"""Argument encoders and reply parsers that many commands share."""
 
 from __future__ import annotations
 
@@ -10,45 +10,45 @@ from balsadb.client.encoding import Word
 from balsadb.errors import UsageError
 
 Value: TypeAlias = Word | float
-"""What fields, members and elements may be."""
+"""A field, member or element."""
 Values: TypeAlias = Word | Iterable[Word]
-"""One, or several."""
+"""One argument or an iterable of arguments."""
 
 T = TypeVar("T")
 
 
 def flag(reply: Any) -> bool:
-    """1 is True."""
+    """Parse an integer reply as a boolean."""
     return bool(reply)
 
 
 def done(reply: Any) -> bool:
-    """OK is True."""
+    """Return True for the reply OK."""
     return bool(reply == b"OK")
 
 
 def number(reply: Any) -> float | None:
-    """A number that may have a fraction, or None."""
+    """Parse a float reply, which may be null."""
     return None if reply is None else float(reply)
 
 
 def pairs(reply: Any) -> dict[Any, Any]:
-    """A list of names and values."""
+    """Turn a flat list of names and values into a dict."""
     return dict(zip(reply[::2], reply[1::2], strict=True)) if reply else {}
 
 
 def named(reply: Any) -> dict[str, Any]:
-    """The same where the names are the server's own."""
+    """Turn a flat list into a dict with `str` keys, for names that the server defines."""
     return {name.decode(): value for name, value in pairs(reply).items()}
 
 
 def several(first: Values, more: tuple[Word, ...] = ()) -> list[Word]:
-    """Return what was given as one, as several, or both."""
+    """Flatten one argument or an iterable of them, followed by `more`, into a list."""
     return [*([first] if isinstance(first, str | bytes | int) else first), *more]
 
 
 def options(**given: object) -> list[object]:
-    """Return the words of the options that are there: of a switch its name, else name and value."""
+    """Encode keyword options: True gives the name, None and False nothing, others name and value."""
     words: list[object] = []
     for name, value in given.items():
         if value is not None and value is not False:
@@ -57,16 +57,16 @@ def options(**given: object) -> list[object]:
 
 
 def flat(items: Mapping[Any, Value]) -> list[object]:
-    """Return names and values one after the other."""
+    """Flatten a mapping into alternating names and values."""
     return [word for item in items.items() for word in item]
 
 
 def together(what: str, *values: object) -> None:
-    """Refuse some of several arguments that make sense only all or none."""
+    """Raise UsageError unless all of `values` are given, or none."""
     if len({value is None for value in values}) > 1:
         raise UsageError(f"{what} belong together: give both or none")
 
 
 def duration(time: int | timedelta, per_second: int = 1) -> int:
-    """Return a time as a whole number."""
+    """Convert a `timedelta` to whole units of 1 / `per_second` seconds; an int is returned as it is."""
     return int(time.total_seconds() * per_second) if isinstance(time, timedelta) else time

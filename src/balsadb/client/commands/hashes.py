@@ -1,4 +1,4 @@
-"""Hashes, whose fields may expire one by one."""
+"""Hash commands, including the expiry of single fields."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _left(command: bytes, key: Word, fields: tuple[Word, ...]) -> Operation[list
 
 
 class Hashes(Generic[Text]):
-    """See the module's text."""
+    """Methods for hashes."""
 
     @Method
     def hset(
@@ -58,8 +58,10 @@ class Hashes(Generic[Text]):
         mapping: Mapping[Any, Value] | None = None,
         items: Sequence[Value] | None = None,
     ) -> Operation[int]:
-        """Set one field, those of a mapping, or those of a list `[field, value, ...]`; return how many are
-        new."""
+        """Set fields of hash `name`, and return the number of fields added.
+
+        Give `key` and `value`, a `mapping`, or `items` as `[field, value, ...]`.
+        """
         one: list[object] = [] if key is None else [key, value]
         if not (words := [*(items or ()), *one, *flat(mapping or {})]):
             raise UsageError("hset: there is nothing to set")
@@ -67,67 +69,67 @@ class Hashes(Generic[Text]):
 
     @Method
     def hsetnx(self, name: Word, key: Word, value: Value) -> Operation[int]:
-        """Set a field if it is absent; return 1 if it did."""
+        """Set field `key` only if it does not exist. Return 1 if it was set, else 0."""
         return ask(as_it_is, b"HSETNX", name, key, value)
 
     @Method
     def hget(self, name: Word, key: Word) -> Operation[Text | None]:
-        """Return the value of a field, or None."""
+        """Return the value of field `key` in hash `name`, or None."""
         return ask(as_it_is, b"HGET", name, key)
 
     @Method
     def hmget(self, name: Word, keys: Values, *args: Word) -> Operation[list[Text | None]]:
-        """Return the values of several fields."""
+        """Return the values of the given fields, with None for each missing one."""
         return ask(as_it_is, b"HMGET", name, *several(keys, args))
 
     @Method
     def hgetall(self, name: Word) -> Operation[dict[Text, Text]]:
-        """Return all fields with their values."""
+        """Return all fields and values of hash `name` as a dict."""
         return ask(pairs, b"HGETALL", name)
 
     @Method
     def hkeys(self, name: Word) -> Operation[list[Text]]:
-        """Return all fields."""
+        """Return the field names of hash `name`."""
         return ask(as_it_is, b"HKEYS", name)
 
     @Method
     def hvals(self, name: Word) -> Operation[list[Text]]:
-        """Return all values."""
+        """Return the values of hash `name`."""
         return ask(as_it_is, b"HVALS", name)
 
     @Method
     def hlen(self, name: Word) -> Operation[int]:
-        """Return the number of fields."""
+        """Return the number of fields in hash `name`."""
         return ask(as_it_is, b"HLEN", name)
 
     @Method
     def hstrlen(self, name: Word, key: Word) -> Operation[int]:
-        """Return how many bytes a field's value has."""
+        """Return the length in bytes of the value of field `key`."""
         return ask(as_it_is, b"HSTRLEN", name, key)
 
     @Method
     def hexists(self, name: Word, key: Word) -> Operation[bool]:
-        """Tell whether there is such a field."""
+        """Return whether field `key` exists in hash `name`."""
         return ask(flag, b"HEXISTS", name, key)
 
     @Method
     def hdel(self, name: Word, *keys: Word) -> Operation[int]:
-        """Remove fields; return how many of them there were."""
+        """Delete the fields `keys`, and return the number deleted."""
         return ask(as_it_is, b"HDEL", name, *keys)
 
     @Method
     def hincrby(self, name: Word, key: Word, amount: int = 1) -> Operation[int]:
-        """Add to the whole number of a field; return the new one."""
+        """Add `amount` to the integer in field `key`, and return the result."""
         return ask(as_it_is, b"HINCRBY", name, key, amount)
 
     @Method
     def hincrbyfloat(self, name: Word, key: Word, amount: float = 1.0) -> Operation[float]:
-        """Add to the number of a field; return the new one."""
+        """Add the float `amount` to field `key`, and return the result."""
         return ask(float, b"HINCRBYFLOAT", name, key, amount)
 
     @Method
     def hrandfield(self, key: Word, count: int | None = None, withvalues: bool = False) -> Operation[Any]:
-        """Return a field by chance; with a count several, each followed by its value if that is wanted."""
+        """Return a random field, or a list of `count`. With `withvalues`, each is followed by its value."""
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"HRANDFIELD", key, *wanted, *options(WITHVALUES=withvalues))
 
@@ -140,14 +142,14 @@ class Hashes(Generic[Text]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> Operation[tuple[int, Any]]:
-        """Return where to go on, and some fields: a dict, or without values a list."""
+        """Return the next cursor and a page of fields: a dict, or a list with `no_values`."""
         return _scan(name, match, count, no_values, cursor)
 
     @Scan
     def hscan_iter(
         self, name: Word, match: Word | None = None, count: int | None = None, no_values: bool | None = None
     ) -> Callable[[int], Operation[tuple[int, Iterable[Any]]]]:
-        """Go through all fields: pairs with their values, or without values the fields alone."""
+        """Iterate over the `(field, value)` pairs of a hash, or over its fields with `no_values`."""
 
         def part(cursor: int) -> Operation[tuple[int, Iterable[Any]]]:
             found = _scan(name, match, count, no_values, cursor)
@@ -168,8 +170,11 @@ class Hashes(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[list[int]]:
-        """Let fields be gone after some seconds. For each: 1, 0 when the condition is not met, -2 when it is
-        not there, or 2 when it is gone at once."""
+        """Set a time to live in seconds on `fields`.
+
+        Returns a code for each field: 1 if it was set, 0 if the condition was not met, 2 if the field was
+        deleted at once, and -2 if it does not exist.
+        """
         return _expire(b"HEXPIRE", name, duration(seconds), fields, NX=nx, XX=xx, GT=gt, LT=lt)
 
     @Method
@@ -183,22 +188,22 @@ class Hashes(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[list[int]]:
-        """Let fields be gone after some milliseconds, as `hexpire`."""
+        """Like `hexpire`, in milliseconds."""
         return _expire(b"HPEXPIRE", name, duration(milliseconds, 1000), fields, NX=nx, XX=xx, GT=gt, LT=lt)
 
     @Method
     def hpersist(self, name: Word, *fields: Word) -> Operation[list[int]]:
-        """Let fields stay: 1 for each that would have expired, -1 for one that would not, -2 for none."""
+        """Remove the expiry of `fields`. For each, return 1, -1 if it had none, or -2 if it is missing."""
         return _left(b"HPERSIST", name, fields)
 
     @Method
     def httl(self, key: Word, *fields: Word) -> Operation[list[int]]:
-        """Return how many seconds fields have left; -1: it does not expire, -2: there is none."""
+        """Return each field's time to live in seconds: -1 if it has no expiry, -2 if it is missing."""
         return _left(b"HTTL", key, fields)
 
     @Method
     def hpttl(self, key: Word, *fields: Word) -> Operation[list[int]]:
-        """Return how many milliseconds fields have left, as `httl`."""
+        """Like `httl`, in milliseconds."""
         return _left(b"HPTTL", key, fields)
 
 

@@ -1,4 +1,4 @@
-"""Keys of any type: how long they live, and what they are."""
+"""Commands for keys of any type: scanning, expiry, type and renaming."""
 
 from __future__ import annotations
 
@@ -16,15 +16,18 @@ from balsadb.client.scan_at import ScanAt
 
 
 class Keys(Generic[Text]):
-    """See the module's text."""
+    """Methods for keys of any type."""
 
     @Scan
     def scan(
         self, match: Word | None = None, count: int = 100, at: int | None = None
     ) -> Callable[[int], Operation[tuple[int, Iterable[Text]]]]:
-        """Go through all keys, or those that fit a pattern such as `user:*`, about `count` at a time.
+        """Iterate over all keys, or those matching a pattern such as `user:*`, in pages of about `count`.
 
-        Keys that exist all the while are given; others may or may not be, and some may be given twice.
+        Keys that exist throughout the scan are always yielded; others may or may not be, and a key may appear
+        twice. With `at`, a `revision`, only keys unchanged since then are yielded, and `watch(since=at)`
+        reports all others. If those changes are no longer retained, a `CommandError` with the code COMPACTED
+        is raised.
 
         With `at`, a `revision`, only keys are given that have not changed since; `watch(since=at)` has all
         others. When it would not have them, a `CommandError` with the code COMPACTED is raised.
@@ -43,7 +46,7 @@ class Keys(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[bool]:
-        """Let a key be gone after `time` seconds; return whether it will."""
+        """Set a time to live of `time` seconds on key `name`. Return whether it was set."""
         return ask(flag, b"EXPIRE", name, duration(time), *options(NX=nx, XX=xx, GT=gt, LT=lt))
 
     @Method
@@ -56,30 +59,30 @@ class Keys(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[bool]:
-        """Let a key be gone after `time` milliseconds; return whether it will."""
+        """Set a time to live of `time` milliseconds on key `name`. Return whether it was set."""
         return ask(flag, b"PEXPIRE", name, duration(time, 1000), *options(NX=nx, XX=xx, GT=gt, LT=lt))
 
     @Method
     def persist(self, name: Word) -> Operation[bool]:
-        """Let a key stay for ever; return whether it would have expired."""
+        """Remove the expiry of key `name`. Return whether it had one."""
         return ask(flag, b"PERSIST", name)
 
     @Method
     def ttl(self, name: Word) -> Operation[int]:
-        """Return how many seconds a key has left; -1: it does not expire, -2: there is none."""
+        """Return the time to live in seconds: -1 if the key has no expiry, -2 if it does not exist."""
         return ask(as_it_is, b"TTL", name)
 
     @Method
     def pttl(self, name: Word) -> Operation[int]:
-        """Return how many milliseconds a key has left, as `ttl` does."""
+        """Like `ttl`, in milliseconds."""
         return ask(as_it_is, b"PTTL", name)
 
     @Method
     def type(self, name: Word) -> Operation[Text]:
-        """Return what a key holds: string, hash, list, set, zset, stream, or none."""
+        """Return the type of key `name`: string, hash, list, set, zset, stream, or none."""
         return ask(as_it_is, b"TYPE", name)
 
     @Method
     def rename(self, src: Word, dst: Word) -> Operation[bool]:
-        """Give a key another name."""
+        """Rename key `src` to `dst`."""
         return ask(done, b"RENAME", src, dst)

@@ -1,9 +1,9 @@
-"""Lists, and the pops that wait until there is an element.
+"""List commands, including the blocking pops.
 
-A pop that waits has a connection and a session of its own meanwhile. It ends after its time, which does not
-count for the Clerk's `timeout`, and no element is lost while servers fail. One that is given up from outside
-(a cancelled task, an exception in a signal handler) may have taken its element, as any write may have
-happened: so give the time to the pop, and use `blmove` where an element must outlive its consumer.
+A blocking pop uses its own connection and session. Its wait does not count toward the Clerk's `timeout`, and
+no element is lost in a failover. A pop that is interrupted from outside (a cancelled task, an exception in a
+signal handler) may already have removed its element, like any interrupted write. So prefer the pop's own
+timeout, and use `blmove` if an element must survive its consumer.
 """
 
 from __future__ import annotations
@@ -22,123 +22,125 @@ def _pair(reply: Any) -> Any:
 
 
 class Lists(Generic[Text]):
-    """See the module's text."""
+    """Methods for lists."""
 
     @Method
     def lpush(self, name: Word, *values: Value) -> Operation[int]:
-        """Add elements at the left end, each before the last; return the new length."""
+        """Push `values` one by one onto the head of list `name`, and return its new length."""
         return ask(as_it_is, b"LPUSH", name, *values)
 
     @Method
     def rpush(self, name: Word, *values: Value) -> Operation[int]:
-        """Add elements at the right end; return the new length."""
+        """Push `values` onto the tail of list `name`, and return its new length."""
         return ask(as_it_is, b"RPUSH", name, *values)
 
     @Method
     def lpushx(self, name: Word, *values: Value) -> Operation[int]:
-        """Do what `lpush` does if there is such a list."""
+        """Like `lpush`, but only if the list exists."""
         return ask(as_it_is, b"LPUSHX", name, *values)
 
     @Method
     def rpushx(self, name: Word, *values: Value) -> Operation[int]:
-        """Do what `rpush` does if there is such a list."""
+        """Like `rpush`, but only if the list exists."""
         return ask(as_it_is, b"RPUSHX", name, *values)
 
     @Method
     def lpop(self, name: Word, count: int | None = None) -> Operation[Any]:
-        """Remove the first element and return it; with a count a list of several. None when there is none."""
+        """Remove and return the first element, or a list of up to `count`. None if the list is empty."""
         return ask(as_it_is, b"LPOP", name, *([] if count is None else [count]))
 
     @Method
     def rpop(self, name: Word, count: int | None = None) -> Operation[Any]:
-        """Do what `lpop` does from the right end."""
+        """Remove and return the last element, or a list of up to `count`. None if the list is empty."""
         return ask(as_it_is, b"RPOP", name, *([] if count is None else [count]))
 
     @Method
     def lmpop(
         self, num_keys: int, *args: Word, direction: str, count: int | None = 1
     ) -> Operation[list[Any] | None]:
-        """Remove elements from the first of several lists that is there; return its key with them."""
+        """Pop up to `count` elements from the first non-empty list. Return `[key, elements]`, or None."""
         return ask(as_it_is, b"LMPOP", num_keys, *args, direction, *options(COUNT=count))
 
     @Method
     def lmove(
         self, first_list: Word, second_list: Word, src: str = "LEFT", dest: str = "RIGHT"
     ) -> Operation[Text | None]:
-        """Remove an element from an end of one list, add it at one of another, and return it."""
+        """Move an element from the `src` end of one list to the `dest` end of another, and return it."""
         return ask(as_it_is, b"LMOVE", first_list, second_list, src, dest)
 
     @Method
     def rpoplpush(self, src: Word, dst: Word) -> Operation[Text | None]:
-        """Remove the last element of one list, add it as the first of another, and return it."""
+        """Move the last element of list `src` to the head of list `dst`, and return it."""
         return ask(as_it_is, b"RPOPLPUSH", src, dst)
 
     @Method
     def blpop(self, keys: Values, timeout: float | None = 0) -> Operation[tuple[Text, Text] | None]:
-        """Remove the first element of the first list that has one; return its key and it.
+        """Pop the first element of the first non-empty list in `keys`, and return `(key, element)`.
 
-        Wait for an element up to `timeout` seconds, or without a limit with 0; None when there was none.
+        Blocks for up to `timeout` seconds, or forever if it is 0. Returns None on timeout.
         """
         return ask(_pair, b"BLPOP", *several(keys), timeout or 0)
 
     @Method
     def brpop(self, keys: Values, timeout: float | None = 0) -> Operation[tuple[Text, Text] | None]:
-        """Do what `blpop` does from the right end."""
+        """Like `blpop`, but pop the last element."""
         return ask(_pair, b"BRPOP", *several(keys), timeout or 0)
 
     @Method
     def blmove(
         self, first_list: Word, second_list: Word, timeout: float, src: str = "LEFT", dest: str = "RIGHT"
     ) -> Operation[Text | None]:
-        """Do what `lmove` does, and wait for an element as `blpop` does."""
+        """Like `lmove`, but block for up to `timeout` seconds (0: forever) while the source is empty."""
         return ask(as_it_is, b"BLMOVE", first_list, second_list, src, dest, timeout)
 
     @Method
     def brpoplpush(self, src: Word, dst: Word, timeout: float | None = 0) -> Operation[Text | None]:
-        """Do what `rpoplpush` does, and wait for an element as `blpop` does."""
+        """Like `rpoplpush`, but block for up to `timeout` seconds (0: forever) while `src` is empty."""
         return ask(as_it_is, b"BRPOPLPUSH", src, dst, timeout or 0)
 
     @Method
     def blmpop(
         self, timeout: float, numkeys: int, *args: Word, direction: str, count: int | None = 1
     ) -> Operation[list[Any] | None]:
-        """Do what `lmpop` does, and wait for an element as `blpop` does."""
+        """Like `lmpop`, but block for up to `timeout` seconds (0: forever) while all lists are empty."""
         return ask(as_it_is, b"BLMPOP", timeout, numkeys, *args, direction, *options(COUNT=count))
 
     @Method
     def llen(self, name: Word) -> Operation[int]:
-        """Return the length."""
+        """Return the length of list `name`."""
         return ask(as_it_is, b"LLEN", name)
 
     @Method
     def lindex(self, name: Word, index: int) -> Operation[Text | None]:
-        """Return the element at a position, which counts from the end when it is negative."""
+        """Return the element at `index`, or None. Negative indexes count from the end."""
         return ask(as_it_is, b"LINDEX", name, index)
 
     @Method
     def lrange(self, name: Word, start: int, end: int) -> Operation[list[Text]]:
-        """Return the elements between two positions, both included."""
+        """Return the elements from index `start` to `end`, inclusive."""
         return ask(as_it_is, b"LRANGE", name, start, end)
 
     @Method
     def lset(self, name: Word, index: int, value: Value) -> Operation[bool]:
-        """Set the element at a position."""
+        """Set the element at `index` to `value`."""
         return ask(done, b"LSET", name, index, value)
 
     @Method
     def ltrim(self, name: Word, start: int, end: int) -> Operation[bool]:
-        """Keep only the elements between two positions, both included."""
+        """Trim the list to the elements from index `start` to `end`, inclusive."""
         return ask(done, b"LTRIM", name, start, end)
 
     @Method
     def lrem(self, name: Word, count: int, value: Value) -> Operation[int]:
-        """Remove the first `count` elements of a value, the last ones if it is negative, all with 0; return
-        how many."""
+        """Remove occurrences of `value`, and return the number removed.
+
+        A positive `count` removes that many from the head, a negative one from the tail, and 0 removes all.
+        """
         return ask(as_it_is, b"LREM", name, count, value)
 
     @Method
     def linsert(self, name: Word, where: str, refvalue: Value, value: Value) -> Operation[int]:
-        """Insert an element `BEFORE` or `AFTER` the first one of a value; return the new length, or -1."""
+        """Insert `value` `BEFORE` or `AFTER` `refvalue`. Return the new length, or -1 if it is not found."""
         return ask(as_it_is, b"LINSERT", name, where, refvalue, value)
 
     @Method
@@ -150,5 +152,5 @@ class Lists(Generic[Text]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> Operation[Any]:
-        """Return the position of an element of a value, or None; with a count a list of several."""
+        """Return the index of `value`, or None. With `count`, return a list of indexes."""
         return ask(as_it_is, b"LPOS", name, value, *options(RANK=rank, COUNT=count, MAXLEN=maxlen))

@@ -1,4 +1,4 @@
-"""Sets."""
+"""Set commands."""
 
 from __future__ import annotations
 
@@ -21,98 +21,98 @@ def _scan(
 
 
 class Sets(Generic[Text]):
-    """See the module's text."""
+    """Methods for sets."""
 
     @Method
     def sadd(self, name: Word, *values: Value) -> Operation[int]:
-        """Add members; return how many are new."""
+        """Add `values` to set `name`, and return the number added."""
         return ask(as_it_is, b"SADD", name, *values)
 
     @Method
     def srem(self, name: Word, *values: Value) -> Operation[int]:
-        """Remove members; return how many of them there were."""
+        """Remove `values` from set `name`, and return the number removed."""
         return ask(as_it_is, b"SREM", name, *values)
 
     @Method
     def scard(self, name: Word) -> Operation[int]:
-        """Return the number of members."""
+        """Return the number of members of set `name`."""
         return ask(as_it_is, b"SCARD", name)
 
     @Method
     def smembers(self, name: Word) -> Operation[set[Text]]:
-        """Return all members."""
+        """Return all members of set `name`."""
         return ask(set, b"SMEMBERS", name)
 
     @Method
     def sismember(self, name: Word, value: Value) -> Operation[int]:
-        """Return 1 if there is such a member, or 0."""
+        """Return 1 if `value` is a member of set `name`, else 0."""
         return ask(as_it_is, b"SISMEMBER", name, value)
 
     @Method
     def smismember(self, name: Word, values: Values, *args: Word) -> Operation[list[int]]:
-        """Return for each of several members 1 if it is there, or 0."""
+        """Return for each of `values` 1 if it is a member, else 0."""
         return ask(as_it_is, b"SMISMEMBER", name, *several(values, args))
 
     @Method
     def smove(self, src: Word, dst: Word, value: Value) -> Operation[bool]:
-        """Bring a member from one set to another; return whether it was there."""
+        """Move `value` from set `src` to set `dst`. Return whether it was a member of `src`."""
         return ask(flag, b"SMOVE", src, dst, value)
 
     @Method
     def spop(self, name: Word, count: int | None = None) -> Operation[Any]:
-        """Remove a member by chance and return it; with a count a list of several."""
+        """Remove and return a random member, or a list of up to `count`."""
         return ask(as_it_is, b"SPOP", name, *([] if count is None else [count]))
 
     @Method
     def srandmember(self, name: Word, number: int | None = None) -> Operation[Any]:
-        """Return a member by chance; with a number a list of several, more than once if it is negative."""
+        """Return a random member, or a list of `number`. A negative `number` allows repeats."""
         return ask(as_it_is, b"SRANDMEMBER", name, *([] if number is None else [number]))
 
     @Method
     def sscan(
         self, name: Word, cursor: int = 0, match: Word | None = None, count: int | None = None
     ) -> Operation[tuple[int, Iterable[Text]]]:
-        """Return where to go on, and a list of some members."""
+        """Return the next cursor and a page of members."""
         return _scan(name, match, count, cursor)
 
     @Scan
     def sscan_iter(
         self, name: Word, match: Word | None = None, count: int | None = None
     ) -> Callable[[int], Operation[tuple[int, Iterable[Text]]]]:
-        """Go through all members."""
+        """Iterate over the members of set `name`."""
         return partial(_scan, name, match, count)
 
     @Method
     def sinter(self, keys: Values, *args: Word) -> Operation[set[Text]]:
-        """Return the members that all sets have."""
+        """Return the intersection of the given sets."""
         return ask(set, b"SINTER", *several(keys, args))
 
     @Method
     def sunion(self, keys: Values, *args: Word) -> Operation[set[Text]]:
-        """Return the members that any of the sets has."""
+        """Return the union of the given sets."""
         return ask(set, b"SUNION", *several(keys, args))
 
     @Method
     def sdiff(self, keys: Values, *args: Word) -> Operation[set[Text]]:
-        """Return the members of the first set that none of the others has."""
+        """Return the members of the first set that are in none of the others."""
         return ask(set, b"SDIFF", *several(keys, args))
 
     @Method
     def sintercard(self, numkeys: int, keys: Sequence[Word], limit: int = 0) -> Operation[int]:
-        """Return how many members all sets have, counting up to a limit."""
+        """Return the size of the intersection of the sets, counting up to `limit` (0: no limit)."""
         return ask(as_it_is, b"SINTERCARD", numkeys, *keys, b"LIMIT", limit)
 
     @Method
     def sinterstore(self, dest: Word, keys: Values, *args: Word) -> Operation[int]:
-        """Store the members that all sets have; return how many they are."""
+        """Store the intersection of the sets in `dest`, and return its size."""
         return ask(as_it_is, b"SINTERSTORE", dest, *several(keys, args))
 
     @Method
     def sunionstore(self, dest: Word, keys: Values, *args: Word) -> Operation[int]:
-        """Store the members that any of the sets has; return how many they are."""
+        """Store the union of the sets in `dest`, and return its size."""
         return ask(as_it_is, b"SUNIONSTORE", dest, *several(keys, args))
 
     @Method
     def sdiffstore(self, dest: Word, keys: Values, *args: Word) -> Operation[int]:
-        """Store the members of the first set that none of the others has; return how many they are."""
+        """Store the result of `sdiff` in `dest`, and return its size."""
         return ask(as_it_is, b"SDIFFSTORE", dest, *several(keys, args))

@@ -1,5 +1,7 @@
-"""Sorted sets. Ranges are by rank, by score (`(1` is above 1) or by name (`[a`, `(a`, `-`, `+`), as in
-Redis."""
+"""Sorted set commands.
+
+As in Redis, ranges are by rank, by score (`(1` excludes 1) or lexicographic (`[a`, `(a`, `-`, `+`).
+"""
 
 from __future__ import annotations
 
@@ -22,13 +24,13 @@ from balsadb.client.operations import Operation, as_it_is, ask
 from balsadb.errors import UsageError
 
 Cast: TypeAlias = Callable[[Any], Any]
-"""What makes of the text of a score what the caller wants."""
+"""A function that converts a score from its string form."""
 Keys: TypeAlias = Sequence[Word] | Mapping[Any, float]
-"""Names of sorted sets, or each with what its scores are multiplied by."""
+"""Keys of sorted sets, or a mapping from key to weight."""
 
 
 def _scored(reply: Any, cast: Cast = float) -> Any:
-    """Members and scores, one after the other, as pairs."""
+    """Turn a flat list of members and scores into `(member, score)` pairs."""
     return [(member, cast(score)) for member, score in zip(reply[::2], reply[1::2], strict=True)]
 
 
@@ -52,7 +54,7 @@ def _end(min: bool, max: bool) -> bytes:
 
 
 def _combined(keys: Keys, aggregate: str | None) -> list[object]:
-    """Return the words that name several sorted sets, and say what becomes of their scores."""
+    """Encode the keys, WEIGHTS and AGGREGATE arguments of ZUNION and ZINTER."""
     weights = [b"WEIGHTS", *keys.values()] if isinstance(keys, Mapping) else []
     return [len(keys), *keys, *weights, *options(AGGREGATE=aggregate)]
 
@@ -69,7 +71,7 @@ def _scan(
 
 
 class SortedSets(Generic[Text]):
-    """See the module's text."""
+    """Methods for sorted sets."""
 
     @Method
     def zadd(
@@ -83,9 +85,9 @@ class SortedSets(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[Any]:
-        """Set the scores of members, `{member: score}`; return how many are new, or with `ch` changed.
+        """Add or update members from `{member: score}`. Return the number added, or with `ch` changed.
 
-        With `incr` add to the score of one member, and return it.
+        With `incr`, add to the score of a single member and return the new score.
         """
         if not mapping:
             raise UsageError("zadd: there is nothing to add")
@@ -95,12 +97,12 @@ class SortedSets(Generic[Text]):
 
     @Method
     def zincrby(self, name: Word, amount: float, value: Value) -> Operation[float]:
-        """Add to the score of a member; return the new one."""
+        """Add `amount` to the score of member `value`, and return the new score."""
         return ask(float, b"ZINCRBY", name, amount, value)
 
     @Method
     def zrem(self, name: Word, *values: Value) -> Operation[int]:
-        """Remove members; return how many of them there were."""
+        """Remove the members `values`, and return the number removed."""
         return ask(as_it_is, b"ZREM", name, *values)
 
     @Method
@@ -115,25 +117,24 @@ class SortedSets(Generic[Text]):
 
     @Method
     def zcard(self, name: Word) -> Operation[int]:
-        """Return the number of members."""
+        """Return the number of members of sorted set `name`."""
         return ask(as_it_is, b"ZCARD", name)
 
     @Method
     def zcount(self, name: Word, min: Value, max: Value) -> Operation[int]:
-        """Return how many members have scores between two limits."""
+        """Return the number of members with a score between `min` and `max`."""
         return ask(as_it_is, b"ZCOUNT", name, min, max)
 
     @Method
     def zlexcount(self, name: Word, min: Word, max: Word) -> Operation[int]:
-        """Return how many members stand between two names."""
+        """Return the number of members in the lexicographic range from `min` to `max`."""
         return ask(as_it_is, b"ZLEXCOUNT", name, min, max)
 
     @Method
     def zrank(
         self, name: Word, value: Value, withscore: bool = False, score_cast_func: Cast = float
     ) -> Operation[Any]:
-        """Return the rank of a member from the lowest score on, or None; `[rank, score]` if that is
-        wanted."""
+        """Return the 0-based rank of `value` by ascending score, or None. `withscore` adds the score."""
         read = _ranked(withscore, score_cast_func)
         return ask(read, b"ZRANK", name, value, *options(WITHSCORE=withscore))
 
@@ -141,7 +142,7 @@ class SortedSets(Generic[Text]):
     def zrevrank(
         self, name: Word, value: Value, withscore: bool = False, score_cast_func: Cast = float
     ) -> Operation[Any]:
-        """Return the rank of a member from the highest score on, as `zrank`."""
+        """Like `zrank`, by descending score."""
         read = _ranked(withscore, score_cast_func)
         return ask(read, b"ZREVRANK", name, value, *options(WITHSCORE=withscore))
 
@@ -159,7 +160,10 @@ class SortedSets(Generic[Text]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Operation[list[Any]]:
-        """Return the members of some ranks, or of scores or names: a list, or pairs with their scores."""
+        """Return the members from `start` to `end`: by rank, or with `byscore` or `bylex`.
+
+        With `withscores`, the result is a list of `(member, score)` pairs.
+        """
         words = [*options(BYSCORE=byscore, BYLEX=bylex, REV=desc), *_limit(offset, num)]
         read = _range(withscores, score_cast_func)
         return ask(read, b"ZRANGE", name, start, end, *words, *options(WITHSCORES=withscores))
@@ -168,7 +172,7 @@ class SortedSets(Generic[Text]):
     def zrevrange(
         self, name: Word, start: int, end: int, withscores: bool = False, score_cast_func: Cast = float
     ) -> Operation[list[Any]]:
-        """Return the members of some ranks, the highest first."""
+        """Return the members from rank `start` to `end`, by descending score."""
         read = _range(withscores, score_cast_func)
         return ask(read, b"ZREVRANGE", name, start, end, *options(WITHSCORES=withscores))
 
@@ -183,7 +187,7 @@ class SortedSets(Generic[Text]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Operation[list[Any]]:
-        """Return the members with scores between two limits."""
+        """Return the members with a score between `min` and `max`."""
         words = [*_limit(start, num), *options(WITHSCORES=withscores)]
         return ask(_range(withscores, score_cast_func), b"ZRANGEBYSCORE", name, min, max, *words)
 
@@ -198,7 +202,7 @@ class SortedSets(Generic[Text]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Operation[list[Any]]:
-        """Return the members with scores between two limits, the highest first."""
+        """Return the members with a score between `max` and `min`, highest first."""
         words = [*_limit(start, num), *options(WITHSCORES=withscores)]
         return ask(_range(withscores, score_cast_func), b"ZREVRANGEBYSCORE", name, max, min, *words)
 
@@ -206,14 +210,14 @@ class SortedSets(Generic[Text]):
     def zrangebylex(
         self, name: Word, min: Word, max: Word, start: int | None = None, num: int | None = None
     ) -> Operation[list[Text]]:
-        """Return the members between two names."""
+        """Return the members in the lexicographic range from `min` to `max`."""
         return ask(as_it_is, b"ZRANGEBYLEX", name, min, max, *_limit(start, num))
 
     @Method
     def zrevrangebylex(
         self, name: Word, max: Word, min: Word, start: int | None = None, num: int | None = None
     ) -> Operation[list[Text]]:
-        """Return the members between two names, the last first."""
+        """Return the members in the lexicographic range from `max` down to `min`."""
         return ask(as_it_is, b"ZREVRANGEBYLEX", name, max, min, *_limit(start, num))
 
     @Method
@@ -229,33 +233,33 @@ class SortedSets(Generic[Text]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Operation[int]:
-        """Store what `zrange` returns; return how many members that are."""
+        """Store the result of `zrange` in `dest`, and return its size."""
         words = [*options(BYSCORE=byscore, BYLEX=bylex, REV=desc), *_limit(offset, num)]
         return ask(as_it_is, b"ZRANGESTORE", dest, name, start, end, *words)
 
     @Method
     def zremrangebyrank(self, name: Word, min: int, max: int) -> Operation[int]:
-        """Remove the members of some ranks; return how many they were."""
+        """Remove the members from rank `min` to `max`, and return the number removed."""
         return ask(as_it_is, b"ZREMRANGEBYRANK", name, min, max)
 
     @Method
     def zremrangebyscore(self, name: Word, min: Value, max: Value) -> Operation[int]:
-        """Remove the members with scores between two limits; return how many they were."""
+        """Remove the members with a score between `min` and `max`, and return the number removed."""
         return ask(as_it_is, b"ZREMRANGEBYSCORE", name, min, max)
 
     @Method
     def zremrangebylex(self, name: Word, min: Word, max: Word) -> Operation[int]:
-        """Remove the members between two names; return how many they were."""
+        """Remove the members in the lexicographic range `min` to `max`, and return the number removed."""
         return ask(as_it_is, b"ZREMRANGEBYLEX", name, min, max)
 
     @Method
     def zpopmin(self, name: Word, count: int | None = None) -> Operation[list[tuple[Text, float]]]:
-        """Remove the members with the lowest scores; return them with these."""
+        """Remove and return up to `count` members with the lowest scores, as `(member, score)` pairs."""
         return ask(_scored, b"ZPOPMIN", name, *([] if count is None else [count]))
 
     @Method
     def zpopmax(self, name: Word, count: int | None = None) -> Operation[list[tuple[Text, float]]]:
-        """Remove the members with the highest scores; return them with these."""
+        """Remove and return up to `count` members with the highest scores, as `(member, score)` pairs."""
         return ask(_scored, b"ZPOPMAX", name, *([] if count is None else [count]))
 
     @Method
@@ -267,18 +271,20 @@ class SortedSets(Generic[Text]):
         max: bool = False,
         count: int | None = 1,
     ) -> Operation[list[Any] | None]:
-        """Remove members from the first of several sorted sets that is there; return its key with them."""
+        """Pop up to `count` members from the first non-empty sorted set. Return `[key, members]`, or None."""
         return ask(as_it_is, b"ZMPOP", num_keys, *keys, _end(min, max), *options(COUNT=count))
 
     @Method
     def bzpopmin(self, keys: Values, timeout: float | None = 0) -> Operation[tuple[Text, Text, float] | None]:
-        """Remove the member with the lowest score of the first sorted set that has one; return its key, it
-        and its score. Wait for one as `blpop` does."""
+        """Pop the lowest-scored member of the first non-empty sorted set, as `(key, member, score)`.
+
+        Blocks for up to `timeout` seconds, or forever if it is 0. Returns None on timeout.
+        """
         return ask(_popped, b"BZPOPMIN", *several(keys), timeout or 0)
 
     @Method
     def bzpopmax(self, keys: Values, timeout: float | None = 0) -> Operation[tuple[Text, Text, float] | None]:
-        """Do what `bzpopmin` does with the highest score."""
+        """Like `bzpopmin`, but pop the highest-scored member."""
         return ask(_popped, b"BZPOPMAX", *several(keys), timeout or 0)
 
     @Method
@@ -291,12 +297,12 @@ class SortedSets(Generic[Text]):
         max: bool = False,
         count: int | None = 1,
     ) -> Operation[list[Any] | None]:
-        """Do what `zmpop` does, and wait for a member as `blpop` does."""
+        """Like `zmpop`, but block for up to `timeout` seconds (0: forever) while all sets are empty."""
         return ask(as_it_is, b"BZMPOP", timeout, numkeys, *keys, _end(min, max), *options(COUNT=count))
 
     @Method
     def zrandmember(self, key: Word, count: int | None = None, withscores: bool = False) -> Operation[Any]:
-        """Return a member by chance; with a count several, each followed by its score if that is wanted."""
+        """Return a random member, or a list of `count`. With `withscores`, each is followed by its score."""
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"ZRANDMEMBER", key, *wanted, *options(WITHSCORES=withscores))
 
@@ -309,7 +315,7 @@ class SortedSets(Generic[Text]):
         count: int | None = None,
         score_cast_func: Cast = float,
     ) -> Operation[tuple[int, Iterable[Any]]]:
-        """Return where to go on, and a list of some members with their scores."""
+        """Return the next cursor and a page of `(member, score)` pairs."""
         return _scan(name, match, count, score_cast_func, cursor)
 
     @Scan
@@ -320,7 +326,7 @@ class SortedSets(Generic[Text]):
         count: int | None = None,
         score_cast_func: Cast = float,
     ) -> Callable[[int], Operation[tuple[int, Iterable[Any]]]]:
-        """Go through all members with their scores."""
+        """Iterate over the `(member, score)` pairs of sorted set `name`."""
         return partial(_scan, name, match, count, score_cast_func)
 
     @Method
@@ -331,7 +337,7 @@ class SortedSets(Generic[Text]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Operation[list[Any]]:
-        """Return the members that any of the sorted sets has, with their scores if that is wanted."""
+        """Return the union of the sorted sets; with `withscores`, as `(member, score)` pairs."""
         words = [*_combined(keys, aggregate), *options(WITHSCORES=withscores)]
         return ask(_range(withscores, score_cast_func), b"ZUNION", *words)
 
@@ -339,32 +345,34 @@ class SortedSets(Generic[Text]):
     def zinter(
         self, keys: Keys, aggregate: str | None = None, withscores: bool = False
     ) -> Operation[list[Any]]:
-        """Return the members that all sorted sets have, with their scores if that is wanted."""
+        """Return the intersection of the sorted sets; with `withscores`, as `(member, score)` pairs."""
         words = [*_combined(keys, aggregate), *options(WITHSCORES=withscores)]
         return ask(_range(withscores, float), b"ZINTER", *words)
 
     @Method
     def zdiff(self, keys: Sequence[Word], withscores: bool = False) -> Operation[list[Text]]:
-        """Return the members of the first sorted set that none of the others has, each followed by its score
-        if that is wanted."""
+        """Return the members of the first sorted set that are in none of the others.
+
+        With `withscores`, each member is followed by its score.
+        """
         return ask(as_it_is, b"ZDIFF", len(keys), *keys, *options(WITHSCORES=withscores))
 
     @Method
     def zintercard(self, numkeys: int, keys: Sequence[Word], limit: int = 0) -> Operation[int]:
-        """Return how many members all sorted sets have, counting up to a limit."""
+        """Return the size of the intersection of the sorted sets, counting up to `limit` (0: no limit)."""
         return ask(as_it_is, b"ZINTERCARD", numkeys, *keys, b"LIMIT", limit)
 
     @Method
     def zunionstore(self, dest: Word, keys: Keys, aggregate: str | None = None) -> Operation[int]:
-        """Store what `zunion` returns; return how many members that are."""
+        """Store the result of `zunion` in `dest`, and return its size."""
         return ask(as_it_is, b"ZUNIONSTORE", dest, *_combined(keys, aggregate))
 
     @Method
     def zinterstore(self, dest: Word, keys: Keys, aggregate: str | None = None) -> Operation[int]:
-        """Store what `zinter` returns; return how many members that are."""
+        """Store the result of `zinter` in `dest`, and return its size."""
         return ask(as_it_is, b"ZINTERSTORE", dest, *_combined(keys, aggregate))
 
     @Method
     def zdiffstore(self, dest: Word, keys: Sequence[Word]) -> Operation[int]:
-        """Store what `zdiff` returns; return how many members that are."""
+        """Store the result of `zdiff` in `dest`, and return its size."""
         return ask(as_it_is, b"ZDIFFSTORE", dest, len(keys), *keys)

@@ -1,7 +1,7 @@
-"""Streams, and the groups of consumers that share their entries.
+"""Stream and consumer group commands.
 
-`xread` from `$` on, which is what comes next, has no place to go on from when its server fails; from the id
-of the last entry that one has got it misses nothing.
+`xread` from `$` has no position to resume from, so it can miss entries in a failover. Reading from the id of
+the last entry received misses nothing.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from balsadb.errors import UsageError
 
 
 def _entries(reply: Any) -> Any:
-    """Entries as pairs of their ids and fields; of one that was deleted there is nothing."""
+    """Parse entries into `(id, fields)` pairs; a deleted entry becomes `(None, None)`."""
     return [(None, None) if entry is None else _entry(entry) for entry in reply]
 
 
@@ -82,7 +82,7 @@ def _whole_stream(reply: Any) -> dict[str, Any]:
 
 
 class Streams(Generic[Text]):
-    """See the module's text."""
+    """Methods for streams and their consumer groups."""
 
     @Method
     def xadd(
@@ -96,7 +96,7 @@ class Streams(Generic[Text]):
         minid: Word | None = None,
         limit: int | None = None,
     ) -> Operation[Text | None]:
-        """Add an entry and return its id; entries beyond `maxlen`, or before `minid`, go."""
+        """Append an entry and return its id. `maxlen` or `minid` also trims the stream."""
         if not fields:
             raise UsageError("xadd: an entry has at least one field")
         words = [*options(NOMKSTREAM=nomkstream), *_trim(maxlen, approximate, minid, limit, needed=False)]
@@ -111,17 +111,17 @@ class Streams(Generic[Text]):
         minid: Word | None = None,
         limit: int | None = None,
     ) -> Operation[int]:
-        """Delete the oldest entries, down to `maxlen` or up to `minid`; return how many they were."""
+        """Trim the stream to `maxlen` entries or to ids from `minid` on. Return the number deleted."""
         return ask(as_it_is, b"XTRIM", name, *_trim(maxlen, approximate, minid, limit, needed=True))
 
     @Method
     def xdel(self, name: Word, *ids: Word) -> Operation[int]:
-        """Delete entries; return how many of them there were."""
+        """Delete the entries `ids`, and return the number deleted."""
         return ask(as_it_is, b"XDEL", name, *ids)
 
     @Method
     def xlen(self, name: Word) -> Operation[int]:
-        """Return the number of entries."""
+        """Return the number of entries in stream `name`."""
         return ask(as_it_is, b"XLEN", name)
 
     @Method
@@ -142,9 +142,9 @@ class Streams(Generic[Text]):
     def xread(
         self, streams: Mapping[Any, Word], count: int | None = None, block: int | None = None
     ) -> Operation[list[Any]]:
-        """Return the entries behind ids, `{stream: id}`, as lists `[stream, [(id, fields), ...]]`.
+        """Return the entries after the ids in `{stream: id}`, as `[stream, [(id, fields), ...]]` lists.
 
-        With `block` wait for one up to that many milliseconds, or without a limit with 0.
+        With `block`, wait for an entry for up to that many milliseconds, or forever if it is 0.
         """
         words = options(COUNT=count, BLOCK=block)
         return ask(_by_stream, b"XREAD", *words, b"STREAMS", *streams, *streams.values())
@@ -159,20 +159,23 @@ class Streams(Generic[Text]):
         block: int | None = None,
         noack: bool = False,
     ) -> Operation[list[Any]]:
-        """Return entries as `xread`: with the id `>` new ones for this consumer of the group, which are
-        pending until `xack`; with another id those that are pending with it."""
+        """Like `xread`, as a consumer of a group.
+
+        The id `>` delivers new entries, which stay pending until `xack`. Any other id returns this consumer's
+        pending entries after that id.
+        """
         words = options(COUNT=count, BLOCK=block, NOACK=noack)
         place = [b"STREAMS", *streams, *streams.values()]
         return ask(_by_stream, b"XREADGROUP", b"GROUP", groupname, consumername, *words, *place)
 
     @Method
     def xack(self, name: Word, groupname: Word, *ids: Word) -> Operation[int]:
-        """Let entries be pending no more; return how many of them were."""
+        """Acknowledge pending entries, and return the number acknowledged."""
         return ask(as_it_is, b"XACK", name, groupname, *ids)
 
     @Method
     def xpending(self, name: Word, groupname: Word) -> Operation[dict[str, Any]]:
-        """Return how much is pending in a group, the least and greatest id, and the consumers."""
+        """Summarize a group's pending entries: their number, lowest and highest id, and consumers."""
         return ask(_pending, b"XPENDING", name, groupname)
 
     @Method
@@ -186,7 +189,7 @@ class Streams(Generic[Text]):
         consumername: Word | None = None,
         idle: int | None = None,
     ) -> Operation[list[dict[str, Any]]]:
-        """Describe what is pending between two ids."""
+        """Return details of up to `count` pending entries with ids from `min` to `max`."""
         words = [*options(IDLE=idle), min, max, count, *([] if consumername is None else [consumername])]
         return ask(
             lambda reply: [dict(zip(_PENDING, one, strict=True)) for one in reply],
@@ -210,7 +213,7 @@ class Streams(Generic[Text]):
         force: bool = False,
         justid: bool = False,
     ) -> Operation[list[Any]]:
-        """Take over entries that are pending for at least `min_idle_time` milliseconds, and return them."""
+        """Claim and return pending entries that have been idle for at least `min_idle_time` milliseconds."""
         words = options(IDLE=idle, TIME=time, RETRYCOUNT=retrycount, FORCE=force, JUSTID=justid)
         read = as_it_is if justid else _entries
         return ask(read, b"XCLAIM", name, groupname, consumername, min_idle_time, *message_ids, *words)
@@ -226,8 +229,10 @@ class Streams(Generic[Text]):
         count: int | None = None,
         justid: bool = False,
     ) -> Operation[list[Any]]:
-        """Do what `xclaim` does with the next entries; return where to go on, them, and which were deleted,
-        or with `justid` their ids alone."""
+        """Like `xclaim`, but scan the pending entries from `start_id`.
+
+        Returns `[next start id, claimed entries, deleted ids]`, or only the claimed ids with `justid`.
+        """
         read = (lambda reply: reply[1]) if justid else _taken_over
         words = options(COUNT=count, JUSTID=justid)
         return ask(read, b"XAUTOCLAIM", name, groupname, consumername, min_idle_time, start_id, *words)
@@ -241,30 +246,30 @@ class Streams(Generic[Text]):
         mkstream: bool = False,
         entries_read: int | None = None,
     ) -> Operation[bool]:
-        """Make a group that reads from an id on: `$` for what comes next, 0 for everything."""
+        """Create a consumer group that reads after `id`: `$` for new entries only, 0 for all."""
         words = options(MKSTREAM=mkstream, ENTRIESREAD=entries_read)
         return ask(done, b"XGROUP", b"CREATE", name, groupname, id, *words)
 
     @Method
     def xgroup_destroy(self, name: Word, groupname: Word) -> Operation[bool]:
-        """Delete a group; return whether there was one."""
+        """Delete a consumer group. Return whether it existed."""
         return ask(flag, b"XGROUP", b"DESTROY", name, groupname)
 
     @Method
     def xgroup_setid(
         self, name: Word, groupname: Word, id: Word, entries_read: int | None = None
     ) -> Operation[bool]:
-        """Let a group read from another id on."""
+        """Set the last delivered id of a consumer group."""
         return ask(done, b"XGROUP", b"SETID", name, groupname, id, *options(ENTRIESREAD=entries_read))
 
     @Method
     def xgroup_createconsumer(self, name: Word, groupname: Word, consumername: Word) -> Operation[int]:
-        """Make a consumer; return 1 if there was none."""
+        """Create a consumer in a group. Return 1 if it was created, else 0."""
         return ask(as_it_is, b"XGROUP", b"CREATECONSUMER", name, groupname, consumername)
 
     @Method
     def xgroup_delconsumer(self, name: Word, groupname: Word, consumername: Word) -> Operation[int]:
-        """Delete a consumer; return how much was pending with it."""
+        """Delete a consumer, and return the number of pending entries that it had."""
         return ask(as_it_is, b"XGROUP", b"DELCONSUMER", name, groupname, consumername)
 
     @Method

@@ -1,7 +1,7 @@
-"""What people build of several commands: locks, elections, queues of jobs, limits.
+"""Distributed coordination recipes: locks, semaphores, elections, job queues, rate limits and barriers.
 
-Each is written once for both fronts, as steps (`steps.py`). What must happen at one moment is a script in
-Lua, and what ends after a time ends by log time, the same for all clients. Keys begin with `balsadb:`.
+Each is written once for both frontends, as a generator (`steps.py`). Atomic steps are Lua scripts, and expiry
+uses log time, which is the same for all clients. All keys start with `balsadb:`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["Recipes"]
 
 
 class Recipes(Generic[Text]):
-    """The methods of a Clerk that make them. What is not used is not imported."""
+    """The Clerk's factory methods for recipes. Each recipe is imported on first use."""
 
     def lock(
         self: AnyClerk,
@@ -36,9 +36,10 @@ class Recipes(Generic[Text]):
         renew: bool = True,
         on_lost: Callable[[], object] | None = None,
     ) -> Lock[AnyClerk]:
-        """Return a lock, which is not taken yet. Of a client that dies it is free again after `ttl` seconds.
+        """Return a distributed lock, not yet acquired. It is freed `ttl` seconds after its holder dies.
 
-        It is renewed while it is held, unless `renew` is False. `on_lost` is called when that has failed.
+        The lease is renewed in the background while the lock is held, unless `renew` is False. `on_lost` is
+        called if renewal fails.
         """
         from balsadb.client.recipes.lock import Lock
 
@@ -53,7 +54,7 @@ class Recipes(Generic[Text]):
         renew: bool = True,
         on_lost: Callable[[], object] | None = None,
     ) -> Semaphore[AnyClerk]:
-        """Return a lock that `value` clients may hold at a time."""
+        """Return a semaphore that up to `value` clients may hold at once. See `lock` for the options."""
         from balsadb.client.recipes.semaphore import Semaphore
 
         return Semaphore(self, name, count=value, ttl=ttl, renew=renew, on_lost=on_lost)
@@ -66,9 +67,10 @@ class Recipes(Generic[Text]):
         ttl: float | timedelta = 10.0,
         on_lost: Callable[[], object] | None = None,
     ) -> Election[AnyClerk]:
-        """Return an election: its holder leads. `on_lost` is called when that ends before its release.
+        """Return a leader election. Acquiring it makes this client the leader until it releases it.
 
-        Others see the leader as `candidate`, which is host and process if nothing is said.
+        Others see the leader's name as `candidate`, by default `host:pid`. `on_lost` is called if leadership
+        is lost before the release.
         """
         from balsadb.client.recipes.election import Election
 
@@ -82,9 +84,9 @@ class Recipes(Generic[Text]):
         attempts: int = 5,
         dead_letters: Word | None = None,
     ) -> WorkQueue[AnyClerk, Text]:
-        """Return a queue of jobs. One that is not acknowledged within `visibility` seconds is taken again.
+        """Return a job queue. A job not acknowledged within `visibility` seconds is redelivered.
 
-        After `attempts` attempts it goes to the queue `dead_letters`, by default `name:dead`.
+        After `attempts` deliveries, a job moves to the queue `dead_letters`, by default `name:dead`.
         """
         from balsadb.client.recipes.work_queue import WorkQueue
 
@@ -93,14 +95,13 @@ class Recipes(Generic[Text]):
     def rate_limit(
         self: AnyClerk, name: Word, limit: int, per: float | timedelta = 1.0
     ) -> RateLimit[AnyClerk]:
-        """Return a limit on the hits of all clients together in any `per` seconds."""
+        """Return a sliding-window rate limiter: `limit` hits in any `per` seconds, across all clients."""
         from balsadb.client.recipes.rate_limit import RateLimit
 
         return RateLimit(self, name, limit, per)
 
     def barrier(self: AnyClerk, name: Word, parties: int, ttl: float | timedelta = 10.0) -> Barrier[AnyClerk]:
-        """Return a barrier for a number of programs. One that dies there counts no more after `ttl`
-        seconds."""
+        """Return a barrier for `parties` clients. One that dies stops counting after `ttl` seconds."""
         from balsadb.client.recipes.barrier import Barrier
 
         return Barrier(self, name, parties, ttl)

@@ -1,4 +1,4 @@
-"""Barriers, at which programs wait until all of them are there."""
+"""A distributed barrier, at which clients wait until all of them have arrived."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ return 0
 
 
 class Barrier(Recipe[AnyClerk]):
-    """A barrier for a number of programs, which can be used again: `clerk.barrier("step", 3)`."""
+    """A reusable barrier for a fixed number of clients: `clerk.barrier("step", 3)`."""
 
     def __init__(self, clerk: AnyClerk, name: Word, parties: int, ttl: float | timedelta = 10.0) -> None:
         super().__init__(clerk)
@@ -60,9 +60,9 @@ class Barrier(Recipe[AnyClerk]):
 
     @InSteps
     def wait(self, timeout: float | None = None) -> Steps[int]:
-        """Wait until all are there; return a number from 0 on, which is another one for each.
+        """Block until all parties have arrived. Return an index from 0 up that differs for each party.
 
-        Raises `TimeoutError` when they were not within `timeout` seconds; the others go on waiting.
+        Raises `TimeoutError` after `timeout` seconds; the other parties keep waiting.
         """
         id = os.urandom(16).hex()
         leave = ask(as_it_is, b"HDEL", self._keys[0], id)
@@ -74,6 +74,6 @@ class Barrier(Recipe[AnyClerk]):
             if number >= 0:
                 return number
             left = end - time.monotonic()
-            if left <= 0 and (yield leave):  # if it was not there any more, it may be open
+            if left <= 0 and (yield leave):  # if it was no longer listed, the barrier may have opened
                 raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
             yield from listen(self._keys[2], max(0.001, min(left, self._ttl_ms / 3000)))

@@ -1,4 +1,4 @@
-"""Elections: one of several programs leads, and the others take over when it dies."""
+"""Leader election among clients: one leads, and another takes over when it dies."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from balsadb.client.recipes.steps import AnyClerk, InSteps, Steps
 
 
 class Election(Places[AnyClerk]):
-    """A lock whose holder, the leader, is known to all by a name: `clerk.election("scheduler")`."""
+    """A lock whose holder, the leader, publishes its name: `clerk.election("scheduler")`."""
 
     _kind = "election"
 
@@ -37,6 +37,6 @@ class Election(Places[AnyClerk]):
 
     @InSteps
     def leader(self) -> Steps[str | None]:
-        """Return the name of the leader; None while there is none."""
+        """Return the name of the current leader, or None if there is none."""
         holders = yield from self._holders()
         return holders[0].partition(":")[2] if holders else None

@@ -1,11 +1,11 @@
-"""A limited number of places: what a lock, a semaphore and an election have in common.
+"""A fixed number of leased slots: the common base of locks, semaphores and elections.
 
-A client has a place for a time, its *lease*, which is renewed while it is held and counted in log time. Two
-scripts decide everything; the clocks of clients only tell them when to ask again.
+A client holds a slot under a *lease*, which is measured in log time and renewed while the slot is held. Two
+scripts make all decisions; client clocks only determine when to ask again.
 
-A place that is given back is kept for a second for the client that has waited longest at its server, which
-gets a message. Otherwise a client that takes it again and again would win against all that wait. No message
-comes from a client that has died, so those that wait also ask when the first lease ends.
+A released slot is reserved for one second for the client that has waited longest on its server, which is
+woken by a message. Otherwise a client that reacquires in a loop would starve the waiters. A dead holder sends
+no message, so waiters also retry when the first lease expires.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ return was_held
 
 
 class Hold:
-    """One place that is held."""
+    """One acquired slot."""
 
     __slots__ = ("__weakref__", "caller", "ends_at", "id", "process", "stop", "token")
 
@@ -89,21 +89,21 @@ class Hold:
         self.id = id
         self.token = 0
         self.ends_at = ends_at
-        """By the clock of this machine, and not later than the servers think; 0 when it is lost."""
+        """When the lease expires by the local clock, never later than on the servers; 0 once it is lost."""
         self.caller = caller
-        """The task or thread."""
+        """The task or thread that acquired the slot."""
         self.process = os.getpid()
         self.stop: Callable[[], object] = lambda: None
-        """Ends the renewal."""
+        """Stops the background renewal."""
 
     @property
     def is_sure(self) -> bool:
-        """Tell whether the lease has certainly not ended yet."""
+        """Tell whether the lease is certainly still valid."""
         return time.monotonic() < self.ends_at
 
 
 class Places(Managed[AnyClerk]):
-    """See the module's text. Threads, or tasks, may share such an object."""
+    """A fixed number of leased slots under one name. Threads or tasks may share an instance."""
 
     _kind = ""
     """Names the recipe, in keys and errors."""
@@ -129,11 +129,14 @@ class Places(Managed[AnyClerk]):
         self._on_lost = on_lost
         self._holds: list[Hold] = []
 
-    # ------------------------------------------------------------------ taking and giving back
+    # ------------------------------------------------------------------ acquiring and releasing
 
     @InSteps
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> Steps[bool]:
-        """Wait until it is ours, for `timeout` seconds at most; return whether it is."""
+        """Acquire the lease, and return whether that succeeded.
+
+        Waits for up to `timeout` seconds, or forever if it is None. With `blocking=False`, tries only once.
+        """
         return self._take(timeout if blocking else 0)
 
     def _take(self, timeout: float | None) -> Steps[bool]:
@@ -149,7 +152,7 @@ class Places(Managed[AnyClerk]):
                 break
             left = end - time.monotonic()
             if hold.token:
-                given_back = id  # the answer took so long that it is taken anew
+                given_back = id  # the lease may have expired before the reply came, so reacquire it
             elif left <= 0:
                 return False
             else:
@@ -162,7 +165,7 @@ class Places(Managed[AnyClerk]):
 
     @InSteps
     def release(self) -> Steps[None]:
-        """Give it back. Raises `LeaseLost` when it was no longer ours."""
+        """Release the lease. Raises `LeaseLost` if it had already expired."""
         return self._give_back()
 
     def _give_back(self) -> Steps[None]:
@@ -175,9 +178,9 @@ class Places(Managed[AnyClerk]):
 
     @InSteps
     def extend(self, ttl: float | timedelta | None = None) -> Steps[None]:
-        """Let the lease last for `ttl` seconds from now on, if it would end before; else for its own time.
+        """Extend the lease to `ttl` seconds from now, by default its original `ttl`. Never shortens it.
 
-        Raises `LeaseLost` when it is no longer ours.
+        Raises `LeaseLost` if the lease has already expired.
         """
         hold = self._hold()
         ttl_ms = self._ttl_ms if ttl is None else milliseconds("ttl", ttl)
@@ -187,55 +190,55 @@ class Places(Managed[AnyClerk]):
             raise self._lost()
         hold.ends_at = max(hold.ends_at, asked_at + ttl_ms / 1000)
 
-    # ------------------------------------------------------------------ what there is to know
+    # ------------------------------------------------------------------ status
 
     @property
     def held(self) -> bool:
-        """Tell whether it is ours and the lease has certainly not ended, without asking a server."""
+        """Whether this client holds a lease that is certainly still valid. Does not contact a server."""
         hold = self._find()
         return hold is not None and hold.is_sure
 
     @property
     def token(self) -> int:
-        """The fencing token: greater than those of all holders before. See docs/recipes.md."""
+        """The fencing token, which is greater than that of every earlier holder. See docs/recipes.md."""
         return self._hold().token
 
     @InSteps
     def locked(self) -> Steps[bool]:
-        """Tell whether a client that wants it would have to wait."""
+        """Return whether all slots are taken, so that `acquire` would have to wait."""
         return len((yield from self._holders())) >= self._count
 
     def _holders(self) -> Steps[list[str]]:
-        """Return the names of the places that are taken."""
+        """Return the ids of the current holders."""
         fields = yield ask(as_it_is, b"HKEYS", self._keys[0])
         names = [field if isinstance(field, str) else field.decode() for field in fields]
         return [name for name in names if name != "last" and not name.startswith("~")]
 
-    # ------------------------------------------------------------------ inside
+    # ------------------------------------------------------------------ internals
 
     def _enter(self) -> Steps[bool]:
         return self._take(None)
 
     def _leave(self, error: BaseException | None) -> Steps[None]:
-        """Give it back at the end of a `with`, unless this is a child that was forked inside of it."""
+        """Release at the end of a `with` block, unless this is a child process forked inside it."""
         if self._find() is None and self._holds:
             return
         try:
             yield from self._give_back()
         except ClientError:
-            if error is None:  # the error that ends the block says more
+            if error is None:  # don't mask the exception that ended the block
                 raise
 
     def _new_id(self) -> str:
         return os.urandom(16).hex()
 
     def _extension(self, id: str, ttl_ms: int | None = None) -> Operation[bool]:
-        """Return what makes a lease longer, but never shorter; its result tells whether it is there."""
+        """Return the operation that extends a lease but never shortens it. Its result is False if lost."""
         words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, b"GT", b"FIELDS", 1, id
         return ask(lambda reply: reply[0] >= 0, b"HPEXPIRE", *words)
 
     def _find(self) -> Hold | None:
-        """Return what this task or thread holds, or else what another one does."""
+        """Return the hold of this task or thread, or else any hold of this process."""
         here = [hold for hold in self._holds if hold.process == os.getpid()]
         own = [hold for hold in here if hold.caller == self._clerk._caller()]
         found = own or here

@@ -1,4 +1,4 @@
-"""A lock that one client holds at a time."""
+"""A distributed lock."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from balsadb.client.recipes.steps import AnyClerk
 
 
 class Lock(Places[AnyClerk]):
-    """A lock that one client of the cluster holds at a time: `clerk.lock("name")`.
+    """A distributed lock with a lease and a fencing token: `clerk.lock("name")`.
 
     with clerk.lock("report") as lock:
         write_report(fencing_token=lock.token)

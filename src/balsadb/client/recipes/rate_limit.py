@@ -1,4 +1,4 @@
-"""Limits of how often something may happen, for all clients together."""
+"""A sliding-window rate limiter that all clients share."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ return {1, left - cost, 0}
 
 
 class Admission(NamedTuple):
-    """What a limit says. It is true when it admits: `if limit.hit(): ...`."""
+    """The result of `RateLimit.hit`. It is truthy if the hit was admitted: `if limit.hit(): ...`."""
 
     admitted: bool
     remaining: int
-    """How many more there may be now."""
+    """How many more hits the limit allows right now."""
     retry_after: float
-    """In how many seconds it would be admitted, when no other client comes first; 0 when it was."""
+    """Seconds until the hit would be admitted, unless another client comes first; 0 if it was."""
 
     def __bool__(self) -> bool:
         return self.admitted
 
 
 class RateLimit(Recipe[AnyClerk]):
-    """A limit on hits in any period of a certain length: `clerk.rate_limit("mails", 100, per=60)`."""
+    """A sliding-window rate limiter: `clerk.rate_limit("mails", 100, per=60)`."""
 
     def __init__(self, clerk: AnyClerk, name: Word, limit: int, per: float | timedelta = 1.0) -> None:
         super().__init__(clerk)
@@ -55,7 +55,7 @@ class RateLimit(Recipe[AnyClerk]):
 
     @InSteps
     def hit(self, cost: int = 1) -> Steps[Admission]:
-        """Tell whether it may happen now, and count it if so. `cost` counts it as several."""
+        """Count `cost` hits if the limit allows them, and return an `Admission`. Does not block."""
         if type(cost) is not int or not 1 <= cost <= self._limit:
             raise UsageError(f"cost: {cost!r} is not a number from 1 to the limit, {self._limit}")
         names = [os.urandom(8).hex() for _ in range(cost)]

@@ -1,4 +1,4 @@
-"""How what is held for a time is kept for longer: by a task or thread that says so again and again."""
+"""Background renewal of a lease, in a task or a thread."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from balsadb.client.recipes.steps import Steps
 from balsadb.errors import ClientError
 
 PAUSE_MIN: Final = 0.05
-"""Seconds between two attempts, at least."""
+"""Minimum number of seconds between two renewal attempts."""
 
 
 class Leased(Protocol):
-    """Something that is held for a time."""
+    """Something that is held under a lease: a slot or a job."""
 
     ends_at: float
-    """By the clock of this machine, and not later than the servers think; 0 when it is lost."""
+    """When the lease expires by the local clock, never later than on the servers; 0 once it is lost."""
 
 
 def renew(
@@ -27,7 +27,7 @@ def renew(
     ttl: float,
     on_lost: Callable[[], object] | None = None,
 ) -> Steps[None]:
-    """Renew a lease until it is lost, or `found`, a weak reference, finds nothing any more."""
+    """Renew a lease until it is lost, or until the weak reference `found` is dead."""
     pause = ttl / 3
     while True:
         yield pause
@@ -40,7 +40,7 @@ def renew(
                 break
             hold.ends_at = max(hold.ends_at, asked_at + ttl)
         except ClientError:
-            pass  # there may be a leader again before it ends
+            pass  # the cluster may recover before the lease expires
         left = max(0.0, hold.ends_at - time.monotonic())
         pause = min(left, max(left / 3, PAUSE_MIN))
         del hold

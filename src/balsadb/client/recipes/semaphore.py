@@ -1,4 +1,4 @@
-"""A semaphore: a limited number of clients hold it at a time."""
+"""A distributed semaphore."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from balsadb.client.recipes.steps import AnyClerk
 
 
 class Semaphore(Places[AnyClerk]):
-    """A lock that several clients may hold at a time: `clerk.semaphore("name", 5)`."""
+    """A lock that a limited number of clients may hold at once: `clerk.semaphore("name", 5)`."""
 
     _kind = "semaphore"

@@ -1,12 +1,12 @@
-"""How a recipe is written once for both fronts: as a generator of what is to be done, step by step.
+"""Lets a recipe be written once for both frontends, as a generator of steps.
 
     class Lock(Recipe[AnyClerk]):
         @InSteps
         def release(self) -> Steps[bool]:
             return bool((yield run(RELEASE, ...)))
 
-It yields operations and is sent their results, or the exceptions that they end with; a number is a pause in
-seconds. `lock.release()` is a `bool` with a `BlockingClerk`, to be awaited with a `Clerk`.
+The generator yields operations and receives their results or exceptions; a yielded number is a sleep in
+seconds. `lock.release()` returns a `bool` with a `BlockingClerk`, and a coroutine with a `Clerk`.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ Async = TypeVar("Async", bound="Managed[Clerk[Any]]")
 Blocking = TypeVar("Blocking", bound="Managed[BlockingClerk[Any]]")
 
 Steps: TypeAlias = Generator[Operation[Any] | float, Any, T]
-"""See the module's text; T is what the method returns."""
+"""A generator that yields operations or sleeps, and returns the method's result T."""
 
 
 class Recipe(Generic[AnyClerk]):
-    """Something made of several commands, for either front."""
+    """Base of the recipes, which work with either frontend."""
 
     def __init__(self, clerk: AnyClerk) -> None:
         self._clerk: Any = clerk
 
 
 class InSteps(Generic[P, T]):
-    """A method of a recipe, defined by its steps: `Method` for those of one command."""
+    """Turns a generator of steps into a recipe's method, as `Method` does for a single command."""
 
     def __init__(self, steps: Callable[Concatenate[Any, P], Steps[T]]) -> None:
         self._steps = steps
@@ -79,11 +79,11 @@ class Managed(Recipe[AnyClerk]):
     """A recipe for `with` and `async with`."""
 
     def _enter(self) -> Steps[object]:
-        """Do what comes before the block."""
+        """Return the steps to run before the block."""
         raise NotImplementedError
 
     def _leave(self, error: BaseException | None) -> Steps[object]:
-        """Do what comes after it; `error` is what it ended with."""
+        """Return the steps to run after the block; `error` is the exception that ended it, if any."""
         raise NotImplementedError
 
     def __enter__(self: Blocking) -> Blocking:
@@ -112,24 +112,24 @@ NOW: Final = """
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 """
-"""For scripts: log time in milliseconds."""
+"""Script prelude that sets `now` to log time in milliseconds."""
 
 
 def run(script: str, keys: list[bytes], *arguments: Value) -> Operation[Any]:
-    """One script, which runs at one moment and once."""
+    """Return the operation that runs a script, atomically and exactly once."""
     return ask(as_it_is, b"EVAL", script, len(keys), *keys, *arguments)
 
 
 def only(operation: Operation[T]) -> Steps[T]:
-    """Return the steps that are one operation."""
+    """Wrap a single operation as steps."""
     result: T = yield operation
     return result
 
 
 def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
-    """Do the steps, and `undo` as well when the caller is cancelled or interrupted meanwhile.
+    """Run `steps`, and also `undo` if the caller is cancelled or interrupted meanwhile.
 
-    Not when they end with an error of the Clerk: it has taken its time by then, and leases end by themselves.
+    A `ClientError` does not trigger `undo`: the Clerk has used up its timeout, and leases expire anyway.
     """
     try:
         return (yield from steps)
@@ -142,12 +142,12 @@ def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
 
 
 def message(messages: bytes, seconds: float) -> Operation[Any]:
-    """Wait for a message to one of those that wait."""
+    """Return the operation that blocks for a wake-up message on the list `messages`."""
     return ask(lambda reply: reply and reply[1], b"BLPOP", messages, seconds)
 
 
 def listen(messages: bytes, seconds: float) -> Steps[None]:
-    """Do that, and pass the message on when the caller is cancelled or interrupted meanwhile."""
+    """Wait for a wake-up message. If interrupted, push a new one, since this may have consumed one."""
     yield from interruptible(only(message(messages, seconds)), run(_PASS_ON, [messages]))
 
 
@@ -155,16 +155,16 @@ _PASS_ON: Final = "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1
 
 
 YEARS: Final = 1e9
-"""Seconds that are too long for anything here."""
+"""Upper limit for durations, in seconds."""
 
 
 def key(kind: str, name: Word) -> bytes:
-    """Return the key of something that a recipe keeps under a name."""
+    """Return the key under which a recipe stores its `kind` of data for `name`."""
     return b"balsadb:%b:%b" % (kind.encode(), to_bytes(name))
 
 
 def milliseconds(what: str, seconds: float | timedelta, least: int = 1) -> int:
-    """Return a duration as commands want it."""
+    """Validate a duration and convert it to milliseconds; `what` names it in errors."""
     number = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
     if isinstance(number, bool) or not isinstance(number, int | float) or not 0 <= number < YEARS:
         raise UsageError(f"{what}: {seconds!r} is not a time in seconds, nor a timedelta")
@@ -174,5 +174,5 @@ def milliseconds(what: str, seconds: float | timedelta, least: int = 1) -> int:
 
 
 def until(timeout: float | None) -> float:
-    """Return when a wait is over; without a time, or with one below 0 as in `threading`, it never is."""
+    """Return the deadline for `timeout`. None, or a negative value as in `threading`, means never."""
     return inf if timeout is None or timeout < 0 else time.monotonic() + timeout

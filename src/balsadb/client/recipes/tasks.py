@@ -1,4 +1,4 @@
-"""How a `Clerk` does what recipes want."""
+"""Runs the steps of recipes for the asyncio `Clerk`."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ T = TypeVar("T")
 
 
 class AsyncSteps:
-    """See the module's text."""
+    """Mixin of `Clerk` that drives a recipe's generator with `await`."""
 
     _is_async = True
 
     _run: Callable[[Operation[Any]], Coroutine[Any, Any, Any]]
 
     async def _follow(self, steps: Steps[T]) -> T:
-        """Do one step after the other."""
+        """Run `steps` to the end, and return their result."""
         go_on: Callable[[Any], Operation[Any] | float] = steps.send
         result: Any = None
         while True:
@@ -36,7 +36,7 @@ class AsyncSteps:
                 go_on, result = steps.throw, error
 
     def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
-        """Do that in a task of its own; return what ends it."""
+        """Run `steps` in a background task, and return a function that cancels it."""
         return asyncio.get_running_loop().create_task(self._follow(steps)).cancel
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""How a `BlockingClerk` does what recipes want."""
+"""Runs the steps of recipes for `BlockingClerk`."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ T = TypeVar("T")
 
 
 class BlockingSteps:
-    """See the module's text."""
+    """Mixin of `BlockingClerk` that drives a recipe's generator synchronously."""
 
     _is_async = False
 
     _run: Callable[[Operation[Any]], Any]
 
     def _follow(self, steps: Steps[T], ended: threading.Event | None = None) -> T:
-        """Do one step after the other, until `ended` is set."""
+        """Run `steps` to the end, or until `ended` is set."""
         pause = time.sleep if ended is None else ended.wait
         go_on: Callable[[Any], Operation[Any] | float] = steps.send
         result: Any = None
@@ -41,7 +41,7 @@ class BlockingSteps:
                 return None  # type: ignore[return-value]
 
     def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
-        """Do that in a thread of its own; return what ends it."""
+        """Run `steps` in a background thread, and return a function that stops it."""
         ended = threading.Event()
         threading.Thread(target=self._follow, args=(steps, ended), name="balsadb-recipe", daemon=True).start()
         return ended.set

@@ -1,8 +1,7 @@
-"""Queues of jobs that outlive their consumers.
+"""A job queue with at-least-once delivery, so that jobs survive their consumers.
 
-A job that is taken stays in the queue, hidden for a time. Its consumer acknowledges it when it is done. If
-that does not happen in time, because the consumer has died, another one gets it. After the last attempt it
-goes to another queue, that of the *dead letters*.
+A delivered job stays in the queue, hidden for the visibility timeout, until its consumer acknowledges it. If
+the consumer dies first, the job is redelivered. After the last attempt it moves to the dead-letter queue.
 """
 
 from __future__ import annotations
@@ -33,8 +32,8 @@ from balsadb.client.recipes.steps import (
 )
 from balsadb.errors import LeaseLost, UsageError
 
-# The keys of a queue: a sorted set of jobs by the time from which they may be taken; a hash with what they
-# are and how often they were taken; a list of messages for consumers that wait; a mark that there are such.
+# A queue has four keys: a sorted set of job ids by the time at which they become visible, a hash of payloads
+# and attempt counts, a list of wake-up messages, and a flag that says that consumers are waiting.
 _ADD: Final = (
     NOW
     + """
@@ -65,7 +64,7 @@ add(KEYS, now + table.remove(ARGV, 1), ARGV)
 """
 )
 _PUT_MAX: Final = 1000
-"""Jobs that come into a queue at one moment, at most."""
+"""Maximum number of jobs that one script adds atomically."""
 
 _TAKE: Final = (
     _ADD
@@ -114,9 +113,9 @@ return 1
 
 
 class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
-    """A job that was taken from a queue.
+    """A job received from a `WorkQueue`.
 
-    `with job:` keeps it as long as the block takes and then acknowledges it, unless that ends with an error.
+    `with job:` keeps the job hidden while the block runs, and acknowledges it unless the block raises.
     """
 
     def __init__(
@@ -125,27 +124,27 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         super().__init__(queue._clerk)
         self._queue: WorkQueue[AnyClerk, Text] = queue
         self._stop: Callable[[], object] = lambda: None
-        """Ends the renewal."""
+        """Stops the background renewal."""
         self.ends_at = ends_at
         self.id = id
-        """Rises from job to job of a queue."""
+        """The job's id. Ids increase within a queue."""
         self.attempt = attempt
-        """How many times it was taken, with this one."""
+        """How many times the job has been delivered, including this time."""
         self.value: Text = value
 
     @InSteps
     def ack(self) -> Steps[None]:
-        """Say that it is done. Raises `LeaseLost` when another consumer has it by now."""
+        """Acknowledge the job, which deletes it. Raises `LeaseLost` if it has been redelivered."""
         return self._settle("")
 
     @InSteps
     def retry(self, delay: float | timedelta = 0) -> Steps[None]:
-        """Give it back, to be taken again after `delay` seconds."""
+        """Return the job to the queue, to be redelivered after `delay` seconds."""
         return self._settle(milliseconds("delay", delay, least=0))
 
     @InSteps
     def extend(self, seconds: float | timedelta) -> Steps[None]:
-        """Keep it for another time in seconds, from now on."""
+        """Keep the job hidden from other consumers until `seconds` from now."""
         return self._settle(milliseconds("seconds", seconds))
 
     def _settle(self, due: Word) -> Steps[None]:
@@ -156,7 +155,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         return run(_SETTLE, self._queue._keys, self.id, self.attempt, due)
 
     def _enter(self) -> Steps[None]:
-        """Keep it as long as the block takes."""
+        """Renew the visibility timeout while the block runs."""
         visibility_ms = self._queue._visibility_ms
         renewal = renew(ref(self), self._settling(visibility_ms), visibility_ms / 1000)
         self._stop = self._clerk._follow_aside(renewal)
@@ -169,7 +168,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
 
 
 class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
-    """See the module's text: `clerk.queue("name")`."""
+    """A job queue with visibility timeouts, retries and a dead-letter queue: `clerk.queue("name")`."""
 
     def __init__(
         self,
@@ -191,14 +190,14 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
 
     @InSteps
     def put(self, *values: Value, delay: float | timedelta = 0) -> Steps[None]:
-        """Add jobs, to be taken in this order, and not before `delay` seconds have passed."""
+        """Add jobs, to be delivered in this order once `delay` seconds have passed."""
         delay_ms = milliseconds("delay", delay, least=0)
         for at in range(0, len(values), _PUT_MAX):
             yield run(_PUT, self._keys, delay_ms, *values[at : at + _PUT_MAX])
 
     @InSteps
     def get(self, timeout: float | None = None) -> Steps[Job[AnyClerk, Text] | None]:
-        """Take the next job, or wait for one; None when there was none within `timeout` seconds."""
+        """Return the next job, waiting up to `timeout` seconds (None: forever). Return None on timeout."""
         end = until(timeout)
         while True:
             ends_at = time.monotonic() + self._visibility_ms / 1000
@@ -214,7 +213,7 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
 
     @InSteps
     def qsize(self) -> Steps[int]:
-        """Return how many jobs are not done, with those that consumers have."""
+        """Return the number of unacknowledged jobs, including those that consumers are working on."""
         return int((yield ask(as_it_is, b"ZCARD", self._keys[0])))
 
 
