@@ -3,6 +3,9 @@
 The leader fixes the read index when a read arrives, and confirms the read once it knows that it still led
 afterwards: a quorum has acknowledged a heartbeat *round* that began later. A round begins only when reads are
 waiting, as the next messages are built, so that all reads of a turn share it and it piggybacks on appends.
+
+A follower sends the leader a ReadIndex request, which counts as that follower's acknowledgement. With three
+nodes the leader can therefore answer at once.
 """
 
 from __future__ import annotations
