@@ -1,8 +1,8 @@
-"""Clients that append unique tokens as fast as they go, and the book in which nothing may be missing.
+"""Clients that append unique tokens in a closed loop, and the ledger that detects lost or duplicated writes.
 
-Each client has a key of its own and is its only writer, so the right value of the key is known exactly at
-every moment: all acknowledged tokens, each once, in order. A token whose append failed with its outcome open
-may be there once; one that was refused must not be.
+Each client is the only writer of its own key, so the key's correct value is always known: all acknowledged
+tokens, each once, in order. A token whose append has an unknown outcome may be there once. A token whose
+append definitely failed must not be there.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ import hiredis
 from harness import pack_command, split_address
 
 GET_EVERY = 8
-"""Every eighth operation is a GET of the own key, whose answer must be exactly what was acknowledged."""
+"""Every eighth operation is a GET of the client's key, which must return exactly what was acknowledged."""
 
 OPERATION_SECONDS = 10.0
-"""A client gives an operation up after this long: well above every deadline of the server."""
+"""The client's timeout for an operation, well above all timeouts of the server."""
 
 ERROR_PAUSE_SECONDS = 0.005
-"""A refusal comes at once; without a pause a client would collect thousands of them."""
+"""Pause after an error. Errors return at once, so a client would otherwise collect thousands."""
 
 REFUSALS = ("CLUSTERDOWN", "TRYAGAIN", "LOADING")
-"""Error words that say the operation certainly did not happen."""
+"""The error codes that guarantee that an operation was not executed."""
 
 TOKEN = re.compile(rb"[^;]*;")
 READ_BYTES = 1 << 16
 
 
-# -- the book ---------------------------------------------------------------------------------------------
+# -- the ledger -------------------------------------------------------------------------------------------
 
 
 @dataclass
@@ -46,11 +46,11 @@ class Ledger:
     acknowledged: list[bytes] = field(default_factory=list)
     """Tokens in the order in which they were appended."""
     open: set[bytes] = field(default_factory=set)
-    """Tokens whose append ended without an answer that settles it."""
+    """Tokens whose append has an unknown outcome."""
     refused: set[bytes] = field(default_factory=set)
-    """Tokens whose append certainly did not happen, as the server says."""
+    """Tokens whose append definitely failed, according to the server's error code."""
     length: int = 0
-    """Bytes of all acknowledged tokens."""
+    """Total size of the acknowledged tokens."""
 
     def acknowledge(self, token: bytes) -> None:
         """Note that an append was acknowledged."""
@@ -60,16 +60,16 @@ class Ledger:
 
 @dataclass(frozen=True)
 class Verdict:
-    """How many tokens of a value are not as they must be."""
+    """Counts of the anomalies found in a value."""
 
     lost: int = 0
-    """Acknowledged, and not there."""
+    """Acknowledged tokens that are missing."""
     doubled: int = 0
-    """There more than once."""
+    """Extra copies of tokens."""
     misplaced: int = 0
-    """Acknowledged ones that stand in another order than they were appended in."""
+    """Acknowledged tokens that are out of order."""
     foreign: int = 0
-    """Refused, or never written by the owner of the key."""
+    """Tokens whose append definitely failed, or that the key's owner never wrote."""
 
     @property
     def good(self) -> bool:
@@ -86,7 +86,7 @@ class Verdict:
 
 
 def judge(ledger: Ledger, value: bytes) -> Verdict:
-    """Compare a value that was read with what must be in it."""
+    """Compare a value that was read with the ledger."""
     tokens = TOKEN.findall(value)
     counts = Counter(tokens)
     known = set(ledger.acknowledged)
@@ -102,11 +102,10 @@ def judge(ledger: Ledger, value: bytes) -> Verdict:
 
 
 def longest_gap(times: Sequence[float], start: float, end: float) -> float:
-    """Return the longest time without a success that began between `start` and `end`, or before and lasted.
+    """Return the longest gap between successes that overlaps the interval from `start` to `end`.
 
-    `times` ascend. The gap in progress at `start` counts whole, and so does the one in progress at `end`.
-    Before the first success and after the last one nothing is known; there the stretch's own borders count,
-    so that a client that never comes back is seen.
+    `times` must be sorted. Gaps in progress at `start` or `end` count in full. If there is no success before
+    `start` or after `end`, that bound is used instead, so a client that never recovers is noticed.
     """
     inside = [t for t in times if start <= t <= end]
     before = max((t for t in times if t < start), default=start)
@@ -147,7 +146,9 @@ class Connection:
 
 
 class AppendClient:
-    """A closed loop on one server: appends to its own key, reads it now and then, and keeps the book."""
+    """A closed-loop client of one server: it appends to its own key, reads it periodically, and keeps a
+    ledger.
+    """
 
     def __init__(self, address: str, key: str) -> None:
         self.address = address
@@ -155,9 +156,9 @@ class AppendClient:
         self.successes: list[float] = []
         """When operations succeeded, by the monotonic clock."""
         self.errors: Counter[str] = Counter()
-        """How operations failed: the first word of an error reply, or the kind of a lost connection."""
+        """Counts of failures, by error code or by the exception of a lost connection."""
         self.wrong: list[str] = []
-        """Answers that contradict what was acknowledged before."""
+        """Descriptions of replies that contradict earlier acknowledgements."""
         self._connection: Connection | None = None
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -175,7 +176,7 @@ class AppendClient:
         self._disconnect()
 
     async def _attempt(self, token: bytes | None) -> str | None:
-        """Append the token, or read when there is none. Returns how it failed."""
+        """Append the token, or read the key if it is None. Return the kind of failure, or None on success."""
         sent = False
         try:
             async with asyncio.timeout(OPERATION_SECONDS):
@@ -186,7 +187,7 @@ class AppendClient:
                     reply = await self._connection.call("GET", self.ledger.key)
                 else:
                     reply = await self._connection.call("APPEND", self.ledger.key, token)
-        except OSError as error:  # TimeoutError is one, too.
+        except OSError as error:  # includes TimeoutError
             self._disconnect()
             if token is not None and sent:
                 self.ledger.open.add(token)
@@ -211,7 +212,8 @@ class AppendClient:
             self.wrong.append(f"GET {self.ledger.key} at {self.address}: {verdict}")
 
     def _check_length(self, reply: object) -> None:
-        # With an open token the length may be one of several; the final reading judges those.
+        # After an append with an unknown outcome, several lengths are valid. The final read checks those
+        # cases.
         if not self.ledger.open and reply != self.ledger.length:
             self.wrong.append(
                 f"APPEND {self.ledger.key} at {self.address} answered {reply!r}, not {self.ledger.length}"

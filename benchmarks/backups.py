@@ -1,15 +1,14 @@
-"""What a backup each minute costs the clients, and whether each one can be restored.
+"""What scheduled backups cost the clients, and whether each backup can be restored.
 
     python benchmarks/backups.py --every 60 --seconds 600
 
-Clients set and read keys of a cluster of three at a fixed rate, while the cluster makes backups by itself.
-What they wait is counted from when a command was due, and told apart by whether a backup was under way then,
-which the nodes' logs say. One more client counts: what a backup holds must be at least what was acknowledged
-before it began, and at most what there was at its end. At the end each backup is restored, and a node is
-started of it.
+Clients set and read keys on three nodes at a fixed rate, while the cluster takes scheduled backups. Latency
+is measured from when a command was due, and split by whether the nodes' logs show a backup in progress. One
+more client increments a counter, whose value in a backup must lie between what was acknowledged at the
+backup's start and at its end. Finally each backup is restored, and a node is started from it.
 
-The exit status is 1 when a client saw an error, when a backup failed or has a wrong count, or when the 99th
-percentile of all commands is more than 1.2 times that of the commands between backups.
+The exit status is 1 if a client saw an error, if a backup failed or has a wrong count, or if the p99 of all
+commands is more than 1.2 times that of the commands between backups.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ COUNTER = "backups:count"
 
 @dataclass(frozen=True)
 class Backup:
-    """One that a node has made; times as of the wall clock."""
+    """A backup that a node has taken, with wall clock times."""
 
     path: Path
     began: float
@@ -61,19 +60,19 @@ class Backup:
 
 
 class Client:
-    """Gives commands at a fixed rate over one connection, and notes how long each took."""
+    """Sends commands at a fixed rate over one connection, and records each latency."""
 
     def __init__(self, address: str, rate: float, keys: int) -> None:
         self._address, self._pause, self._keys = address, 1 / rate, keys
-        # Arrays: the garbage collector would stop all clients to walk through an hour's list of tuples.
+        # Arrays, because the garbage collector would pause all clients to scan an hour's list of tuples.
         self._dues, self._waits = array("d"), array("d")
 
     def waits(self) -> Iterator[tuple[float, float]]:
-        """Return when each command was due, and the seconds until its answer."""
+        """Return each command's due time and its latency in seconds."""
         return zip(self._dues, self._waits, strict=True)
 
     async def run(self, until: float) -> None:
-        """Work until a time of the wall clock. Raises BenchError at the first error."""
+        """Send commands until the wall clock time `until`. Raises BenchError at the first error."""
         reader, writer = await asyncio.open_connection(*split_address(self._address))
         replies = hiredis.Reader()
         due = time.time() + random.random() * self._pause
@@ -98,13 +97,13 @@ class Client:
 
 
 class Counter(Client):
-    """Counts in the database; the number of its answers is what the counter holds."""
+    """Increments a counter, whose value is therefore the number of replies so far."""
 
     def _next(self) -> bytes:
         return pack_command("INCR", COUNTER)
 
     def acknowledged(self, at: float) -> int:
-        """Return how many were answered until a time."""
+        """Return how many increments were acknowledged by the time `at`."""
         return sum(due + wait <= at for due, wait in self.waits())
 
 
@@ -112,7 +111,7 @@ VALUE = random.Random(1).randbytes(VALUE_BYTES)
 
 
 def load(addresses: list[str], options: argparse.Namespace) -> tuple[list[Client], Counter]:
-    """Let clients work at all nodes for a while."""
+    """Run clients against all nodes for the configured time."""
     clients = [
         Client(addresses[number % len(addresses)], options.rate / options.clients, options.keys)
         for number in range(options.clients)
@@ -128,7 +127,7 @@ def load(addresses: list[str], options: argparse.Namespace) -> tuple[list[Client
 
 
 def read_log(text: str) -> list[Backup]:
-    """Return the backups that a node's log tells of. Raises BenchError when one has failed."""
+    """Return the backups recorded in a node's log. Raises BenchError if one has failed."""
     if failed := re.search(r"event=backup-failed .*", text):
         raise BenchError(failed[0])
     found = []
@@ -141,7 +140,7 @@ def read_log(text: str) -> list[Backup]:
 
 
 def restored_count(backup: Backup, directory: Path) -> int:
-    """Start a node of a backup, and return what was counted in it."""
+    """Restore a backup into a new node, and return the counter's value there."""
     with tempfile.TemporaryDirectory(dir=directory) as name:
         cluster = LocalCluster(1, directory=Path(name))
         (node,) = cluster.nodes.values()
@@ -161,7 +160,7 @@ def percentiles(waits: list[float]) -> tuple[float, float]:
 
 
 def judge(clients: list[Client], counter: Counter, backups: list[Backup], directory: Path) -> bool:
-    """Print what clients waited and what the backups hold; tell whether all bounds hold."""
+    """Print the latencies and the contents of the backups. Return whether all bounds hold."""
     during: list[float] = []
     others: list[float] = []
     for due, wait in (pair for client in clients for pair in client.waits()):

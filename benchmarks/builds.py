@@ -1,13 +1,13 @@
-"""Whether this build is as fast as another one: three nodes of each get the same loads in turns.
+"""Whether this build is as fast as another: three nodes of each get the same loads, alternately.
 
     python benchmarks/builds.py ../released/.venv-native/bin/python
 
-A machine changes its speed from second to second, so both are measured in many short pairs, in alternating
-order. The result is the ratio of their sums, in which checkpoints count, too. Processes differ from start to
-start, so both clusters are started several times. With `--kills`, their leaders are killed in turns, too,
-as by `failover.py`.
+A machine's speed varies from second to second, so the builds are measured in many short pairs, in alternating
+order. The result is the ratio of the sums, which includes the cost of checkpoints. Speed also varies between
+starts of a process, so both clusters are started several times. With `--kills`, their leaders are also killed
+alternately, as in `failover.py`.
 
-The exit status is 1 when a load or the failover has lost more than 5 %.
+The exit status is 1 if a load or the failover is more than 5 % worse.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ KILLS = argparse.Namespace(clients=8, steady=1.0, after=0.2, silent=False)
 PAUSE = "pause after a kill"
 
 Pair = tuple[float, float]
-"""Operations a second, or milliseconds of a pause, of the other build and of this one."""
+"""A result of the other build and of this one: operations per second, or a failover pause in milliseconds."""
 
 
 def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tuple[str, Pair]]:
@@ -57,7 +57,7 @@ def measure(options: argparse.Namespace, cells: Sequence[Cell]) -> Iterator[tupl
 
 
 def measure_pauses(other: Ours, this: Ours, kills: int) -> Iterator[Pair]:
-    """Kill the leaders of both clusters in turns; yield how long no client had a success."""
+    """Kill the leaders of both clusters alternately, and yield how long each cluster was unavailable."""
     failovers = [Failover(system, KILLS) for system in (other, this)]
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         for number in range(kills):
@@ -70,7 +70,7 @@ def measure_pauses(other: Ours, this: Ours, kills: int) -> Iterator[Pair]:
 
 
 def judge(measured: dict[str, list[Pair]]) -> bool:
-    """Print the means; tell whether nothing has lost too much."""
+    """Print the means, and return whether every result is within 5 % of the other build or better."""
     rows, good = [], True
     for label, pairs in measured.items():
         other, this = (statistics.mean(figures) for figures in zip(*pairs, strict=True))

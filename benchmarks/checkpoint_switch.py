@@ -1,7 +1,7 @@
-"""Servers that can be told to make no checkpoints for a while, to measure the same writes with and without.
+"""Servers whose checkpoints can be switched off, to measure the same writes with and without them.
 
-`COMMAND` starts one. SIGUSR1 puts its checkpoints off: what changes stays in memory, and no log is let go.
-SIGUSR2 brings them back; the first one then has all that was put off.
+`COMMAND` starts such a server. SIGUSR1 suspends checkpoints: changes stay in memory, and the log is not
+compacted. SIGUSR2 resumes them, and the first checkpoint then writes everything that has accumulated.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ ANSWER_SECONDS = 10.0
 
 
 class SwitchedNode(Node):
-    """A node that takes the two signals."""
+    """A node that suspends checkpoints on SIGUSR1 and resumes them on SIGUSR2."""
 
     async def __aenter__(self) -> Self:
-        """Start as any node does."""
+        """Start the node and install the signal handlers."""
         await super().__aenter__()
         usual = self.replica.options
         never = sys.maxsize
@@ -66,7 +66,7 @@ def _metric(node: LocalNode, name: str) -> int:
 
 
 def main() -> None:
-    """Be `balsadb`, with such a node."""
+    """Run the `balsadb` command line with SwitchedNode as its node class."""
     from balsadb.cli.main import main as balsadb
 
     with patch.object(process, "Node", SwitchedNode):

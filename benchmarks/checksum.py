@@ -2,10 +2,10 @@
 
     python benchmarks/checksum.py --rounds 1000
 
-A few percent drown in the noise of two clusters. So the state machine alone applies the same entries in two
-processes, in turns: one from the source, one from a copy without the checksum. The fastest entry of each
-counts. Three times the difference is set against what three nodes take for a command under pipelined load,
-where the state machine has its largest share. Run it without the compiled package.
+A few percent would be lost in the noise between two clusters. So two bare state machines apply the same
+entries alternately: one from the source, one from a copy without the checksum. The fastest entry of each
+counts. Three times the difference is compared with the CPU time that three nodes use per command under
+pipelined load, where the state machine's share is largest. Run it without the compiled package.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ for index, line in enumerate(sys.stdin, 2):
     machine.apply_commands(index, 1, index, payload)
     print((time.perf_counter() - began) * 1e6 / len(texts), flush=True)
 """
-"""Applies an entry for each line of its input, and prints the microseconds for a command."""
+"""A program that applies one entry per input line, and prints the microseconds per command."""
 
 
 class _Without(ast.NodeTransformer):
-    """Takes out every statement that notes effects or extends the checksum."""
+    """Removes every statement that records effects or updates the checksum."""
 
     removed = 0
 
@@ -77,7 +77,7 @@ def copy_without(directory: Path) -> None:
 
 
 def applying_us(sources: list[Path], commands: str, rounds: int) -> list[float]:
-    """Return for each source the least time that its state machine takes for a command."""
+    """For each source tree, return the state machine's minimum time per command, in microseconds."""
     least = [float("inf")] * len(sources)
     with ExitStack() as stack:
         lines = [[sys.executable, "-P", "-c", APPLIER, str(source)] for source in sources]
@@ -90,7 +90,7 @@ def applying_us(sources: list[Path], commands: str, rounds: int) -> list[float]:
                 applier.stdin.write(commands.encode() + b"\n")
                 applier.stdin.flush()
                 took = float(applier.stdout.readline())
-                if number >= rounds // 4:  # by then the collections have their size
+                if number >= rounds // 4:  # skip the warm-up, while collections grow
                     least[place] = min(least[place], took)
     return least
 

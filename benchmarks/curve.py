@@ -3,9 +3,9 @@
     python benchmarks/throughput.py --runs 5 --clients 1 4 16 64 256 --json result.json
     python benchmarks/curve.py result.json docs/performance.svg
 
-A curve is one system; each of its points is a number of clients, written beside it. Further to the right is
-more operations a second, lower is less waiting. Both axes are logarithmic. Solid lines are the 99th
-percentile, dashed ones the median. Pipelined cells are left out: their latency is that of a batch.
+A curve is one system; each of its points is a number of clients, written beside it. The x axis is throughput
+and the y axis latency. Both axes are logarithmic. Solid lines are the 99th percentile, dashed ones the
+median. Pipelined cells are left out: their latency is that of a batch.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from report import ETCD, OURS, REDIS
 PANEL_WIDTH, PANEL_HEIGHT = 400, 300
 LEFT, TOP, GAP, BOTTOM = 64, 64, 80, 84
 TICKS_MAX = 8
-# Told apart by people who see colours differently, too, and by their marks.
+# A palette that colour-blind readers can tell apart.
 COLOURS = {OURS: "#0072b2", ETCD: "#d55e00", REDIS: "#009e73"}
 OPERATIONS = ("SET", "GET")
 
@@ -61,7 +61,7 @@ def read(document: dict[str, Any]) -> Curves:
 
 
 class Axis:
-    """A logarithmic axis that holds all values, from one round number to another: 1, 2, 5, 10, 20, ..."""
+    """A logarithmic axis that covers all values and ends at round numbers: 1, 2, 5, 10, 20, ..."""
 
     def __init__(self, values: Sequence[float], begin: float, end: float) -> None:
         powers = range(floor(log10(min(values))), ceil(log10(max(values))) + 1)
@@ -72,12 +72,12 @@ class Axis:
         self._begin, self._end = begin, end
 
     def at(self, value: float) -> float:
-        """Return where a value is."""
+        """Return the coordinate of a value."""
         low, high = self._rounds[0], self._rounds[-1]
         return self._begin + log10(value / low) / log10(high / low) * (self._end - self._begin)
 
     def ticks(self) -> list[float]:
-        """Return the numbers to write beside it: all the round ones, or powers of ten if these are many."""
+        """Return the tick values: all round numbers, or only powers of ten if there would be too many."""
         if len(self._rounds) <= TICKS_MAX:
             return self._rounds
         return [number for number in self._rounds if f"{number:e}".startswith("1.")]
@@ -147,7 +147,7 @@ def _frame(operation: str, left: float, across: Axis, up: Axis) -> list[str]:
 
 
 def _curve(points: Sequence[Point], colour: str, across: Axis, up: Axis) -> list[str]:
-    """Draw the two lines of a system and its marks."""
+    """Draw a system's p99 and median lines, with their points."""
     parts = []
     for latencies, dashes in (("p99", ""), ("p50", ' stroke-dasharray="5 4"')):
         placed = [
@@ -169,7 +169,7 @@ def _curve(points: Sequence[Point], colour: str, across: Axis, up: Axis) -> list
 
 
 def describe(document: dict[str, Any]) -> list[str]:
-    """Return what the picture is worth only together with."""
+    """Return the caption, which describes the machine and the settings."""
     machine, settings = document["machine"], document["settings"]
     systems = ", ".join(f"{name} {version}" for name, (version, _) in document["systems"].items())
     lines = [
@@ -184,7 +184,7 @@ def describe(document: dict[str, Any]) -> list[str]:
 
 
 def main() -> int:
-    """Read one file, write the other."""
+    """Read the results and write the SVG file."""
     parser = argparse.ArgumentParser(description="Draw throughput against latency.")
     parser.add_argument(
         "source", type=Path, metavar="RESULT.json", help="what throughput.py --json has written"

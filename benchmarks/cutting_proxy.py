@@ -1,7 +1,7 @@
 """A TCP proxy between clients and a node that cuts connections at the worst moment.
 
-A request goes through; when the node's answers come, some of them are thrown away and the connection is
-closed instead. The client can't know whether its commands were run, and they were.
+It forwards every request, but drops some of the replies and closes the connection instead. The client then
+can't know whether its commands ran, although they did.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import cast
 from harness import split_address
 
 ANSWER = b":"
-"""First byte of the answer to an append or an increment."""
+"""The first byte of a RESP integer, the reply to an append or an increment."""
 
 
 class CuttingProxy:
@@ -22,11 +22,11 @@ class CuttingProxy:
     def __init__(self, target: str, share: float, seed: int) -> None:
         self.target = split_address(target)
         self.share = share
-        """Of the pieces of answers that come from the node, this part is thrown away."""
+        """The fraction of the reply chunks from the node that is dropped."""
         self.passed = 0
-        """Answers that got through."""
+        """The number of replies forwarded."""
         self.cut = 0
-        """Answers that were thrown away."""
+        """The number of replies dropped."""
         self.connections_cut = 0
         self._random = random.Random(seed)
         self._server: asyncio.Server | None = None
@@ -45,8 +45,8 @@ class CuttingProxy:
             near.end()
 
     def admit(self, data: bytes) -> bool:
-        """Say whether a piece of answers may pass, and count it."""
-        # Only answers to writes are counted; those about members and sessions are few.
+        """Decide whether to forward a chunk of replies, and count them."""
+        # Only replies to writes are counted. Those about members and sessions are few.
         answers = data.count(ANSWER)
         if answers and self._random.random() < self.share:
             self.cut += answers
@@ -75,7 +75,7 @@ class _Near(asyncio.Protocol):
         self._connecting: asyncio.Task[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)  # uvloop's own type is none of asyncio's
+        self.transport = cast(asyncio.Transport, transport)  # uvloop's transport is no asyncio subclass
         self.proxy.opened(self)
         self._connecting = asyncio.get_running_loop().create_task(self._connect())
 
@@ -87,7 +87,7 @@ class _Near(asyncio.Protocol):
             self.end()
 
     def connected(self, far: _Far) -> None:
-        """The node's end is open."""
+        """Forward the data that arrived before the connection to the node was open."""
         self.far = far
         far.transport.write(b"".join(self._early))
         self._early.clear()
@@ -121,7 +121,7 @@ class _Far(asyncio.Protocol):
         self._near = near
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)  # uvloop's own type is none of asyncio's
+        self.transport = cast(asyncio.Transport, transport)  # uvloop's transport is no asyncio subclass
         self._near.connected(self)
 
     def data_received(self, data: bytes) -> None:

@@ -1,16 +1,16 @@
-"""What commands for an element of a collection cost beside SET and GET, however many elements there are.
+"""What commands on one element of a collection cost relative to SET and GET, by the size of the collection.
 
     python benchmarks/elements.py --elements 100 1000000 --rounds 7
 
-Four parts; `--only` chooses. Elements have 100 bytes. A hash, a list, a set and a sorted set are filled one
-after the other, each on new servers that have all of it in memory unless `--cache-mib` says otherwise.
+Elements have 100 bytes. A hash, a list, a set and a sorted set are filled in turn, each on new servers whose
+cache holds all of it unless `--cache-mib` is given. `--only` selects among four parts:
 
-rates    64 clients change and read random elements. Each load runs between two of SET or GET, and the ratio
-         counts; for our cluster and for a Redis that syncs all
-removal  DEL, RENAME, EXPIRE and FLUSHDB of the largest collections: how long they take, and the p99 of 64
-         clients while the space comes back
-memory   the largest sorted set beside Redis; and a hash of ten times as much as `cache-bytes`
-queue    a list through which millions of elements have passed, beside a new one
+* rates: 64 clients write and read random elements. Each load runs between two of SET or GET, and the ratio is
+  the result, for our cluster and for Redis with `appendfsync always`.
+* removal: the duration of DEL, RENAME, EXPIRE and FLUSHDB on the largest collections, and the p99 of 64
+  clients while the space is reclaimed.
+* memory: the largest sorted set compared with Redis, and a hash ten times the size of `cache-bytes`.
+* queue: a list through which millions of elements have passed, compared with a new one.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ PARTS = ("rates", "removal", "memory", "queue")
 CLIENTS = 64
 ELEMENT_BYTES = 100
 MEMBER = "m:{key}" + "x" * (ELEMENT_BYTES - 14)
-"""What respbench makes of it is `member` of a number."""
+"""A respbench template that expands to the same bytes as `member(number)`."""
 SMALL = 10_000
-"""With more elements than this the second aim counts."""
+"""Collections with more elements than this have LARGE_RATIO_AIM as their target instead of RATIO_AIM."""
 RATIO_AIM, LARGE_RATIO_AIM = 0.8, 0.5
 PASSED_PIPELINE = 64
-"""Commands that a client of the queue has in flight while elements only pass."""
+"""The pipeline depth while elements are pushed through the queue, before the measurement."""
 P99_FACTOR_MAX = 2.0
 REMOVED_SECONDS = 4.0
 CALLED_AFTER_SECONDS = 0.2
@@ -59,28 +59,28 @@ REMOVALS = {
     "set": ("EXPIRE", "set", "0"),
     "ranks": ("UNLINK", "ranks"),
 }
-"""By the name of each collection. Before that each is renamed."""
+"""The command that removes each collection. A RENAME is measured first."""
 MEMORY_FACTOR_MAX = 3.0
 CACHE_MIB = 256
 WHOLE_CACHE_MIB = 65_536
-"""Enough for all elements."""
+"""A cache size that holds all elements."""
 BESIDE_CACHE_MIB = 768
-"""What a node may take besides `cache-bytes` (docs/operations.md)."""
+"""The memory that a node may use in addition to `cache-bytes` (docs/operations.md)."""
 STORED_FACTOR = 10
-"""How many times as much as the cache holds is stored."""
+"""The data set's size as a multiple of the cache size."""
 LARGE_BYTES = 1_000
 BOUNDED_SECONDS = 3.0
 
 
 @dataclass(frozen=True)
 class Work:
-    """A load, and what it is compared with."""
+    """A load, and the baseline (SET or GET) that it is compared with."""
 
     name: str
     commands: str
     beside: str
     factor: int = 1
-    """Numbers are drawn below this many times the elements."""
+    """Random element numbers range over this multiple of the collection's size."""
 
     @property
     def kind(self) -> str:
@@ -119,7 +119,7 @@ def _command(kind: str, numbers: range, elements: int, value_bytes: int) -> byte
         return pack_command("RPUSH", kind, *[value] * len(numbers))
     if kind == "set":
         return pack_command("SADD", kind, *map(member, numbers))
-    # Scores in another order than members: neither of the two trees grows at its end alone.
+    # Scores are ordered differently from members, so that not both B-trees just grow at the end.
     scored = [word for n in numbers for word in (b"%d" % (n * 7_368_787 % elements), member(n))]
     return pack_command("ZADD", kind, *scored)
 
@@ -136,7 +136,7 @@ def fill_collection(address: str, kind: str, elements: int, value_bytes: int = E
 
 
 class Rates:
-    """The works on one system, each between two loads of SET or GET."""
+    """Measures loads on one system, each between two baseline runs of SET or GET."""
 
     def __init__(self, system: Ours | Redis, elements: int, seconds: float) -> None:
         self._system = system
@@ -145,12 +145,13 @@ class Rates:
         self.rates: dict[str, list[float]] = {}
         self.ratios: dict[str, list[float]] = {}
         self.costs: dict[str, list[float]] = {}
-        """Processor time of all servers for an operation, in microseconds: it hardly depends on what else the
-        machine does."""
+        """CPU time of all servers per operation, in microseconds. Other work on the machine hardly affects
+        it.
+        """
 
     @property
     def address(self) -> str:
-        """Where clients are connected."""
+        """The address to which clients connect."""
         return self._system.leader_address() if isinstance(self._system, Ours) else self._system.address
 
     def _load(self, name: str, commands: str, numbers: int) -> float:
@@ -163,7 +164,7 @@ class Rates:
         return result.rate
 
     def measure(self, works: Sequence[Work]) -> None:
-        """Measure all of them once."""
+        """Measure each load once."""
         for beside in dict.fromkeys(work.beside for work in works):
             before = self._load(beside, beside, KEYS)
             for work in works:
@@ -182,7 +183,7 @@ class Rates:
 
 
 def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
-    """Compare the commands for elements with SET and GET, on one system at a time while the other sleeps."""
+    """Compare element commands with SET and GET, on one system at a time while the other is paused."""
     works = [work for work in WORKS if work.kind == kind]
     mine, theirs = (Rates(system, elements, options.seconds) for system in (ours, redis))
     for _ in range(options.rounds):
@@ -206,7 +207,7 @@ def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argpars
 
 
 def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
-    """Fill one collection on both systems, and run the parts that want it."""
+    """Fill one collection on both systems, and run the parts that use it."""
     parts = set(options.only) if elements == max(options.elements) else {"rates"} & set(options.only)
     parts -= {"queue"} if kind == "ranks" else {"queue", "memory"}
     verdicts: list[Verdict] = []
@@ -274,7 +275,7 @@ def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
 
 
 def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.Namespace) -> Verdict:
-    """Take a collection away while clients set keys. The log of slow commands tells if that took long."""
+    """Remove or rename a collection while clients set keys. SLOWLOG shows whether applying that was slow."""
     address = ours.leader_address()
     resp_call(address, "CONFIG", "SET", "slowlog-log-slower-than", str(APPLIED_US_MAX))
     resp_call(address, "CONFIG", "SET", "slowlog-max-len", "10000")
@@ -304,12 +305,12 @@ def _p99(address: str, seconds: float) -> float:
 
 
 class _Caller(threading.Thread):
-    """Gives one command while clients load the node."""
+    """Sends one command while clients load the node."""
 
     def __init__(self, address: str, *command: str) -> None:
         super().__init__(daemon=True)
         self.ms = 0.0
-        """How long it took."""
+        """The command's latency in milliseconds."""
         self._address, self._command = address, command
 
     def run(self) -> None:
@@ -378,7 +379,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run the parts; a missed speed is printed, and only what failed makes the exit status 1."""
+    """Run the selected parts. Missed targets are only printed; failures make the exit status 1."""
     options = parse_options()
     verdicts = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:

@@ -1,17 +1,16 @@
-"""Whether every write of a Clerk takes effect exactly once, whatever happens to nodes and connections.
+"""Whether every write of a Clerk takes effect exactly once, despite node failures and broken connections.
 
     python benchmarks/exactly_once.py --operations 1000000
 
 Many Clerks append unique tokens and increment counters on three nodes. Every few seconds the leader is killed
-and started again, or paused for a while; logs are short, so that nodes which come back need snapshots.
-Between the Clerks and each node stands a proxy that throws away a share of the answers, once the node has
-given them, and closes the connection instead. At the end every value is read from the nodes: each
-acknowledged token must be there exactly once, in order, each counter must be what was acknowledged, and no
-two increments may have got the same answer.
+and restarted, or paused. Logs are short, so returning nodes need snapshots. A proxy in front of each node
+drops a share of the replies and closes the connection instead. At the end every value is read: each
+acknowledged token must be there exactly once and in order, each counter must match the acknowledged
+increments, and no two increments may have returned the same value.
 
-Side by side, clients without a session increment counters of their own through the same proxies, and send
-again what got no answer, as clients with retries do. How much too high these counters are is how many of
-their increments ran twice. The exit status is 1 when a Clerk lost or doubled anything, or a call failed.
+For comparison, clients without a session increment counters of their own through the same proxies, and retry
+unanswered commands. The excess of these counters is the number of increments that ran twice. The exit status
+is 1 if a Clerk lost or duplicated a write, or a call failed.
 """
 
 from __future__ import annotations
@@ -47,13 +46,13 @@ from harness import (
 )
 
 CALL_SECONDS = 60.0
-"""How long a Clerk tries. Longer than any disturbance, so that no outcome stays open."""
+"""A Clerk's timeout. It is longer than any injected fault, so no outcome stays unknown."""
 TOKENS_PER_KEY = 100
-"""Then a worker begins a new key: a value that grew without end would measure copying."""
+"""Tokens after which a worker starts a new key. With an ever-growing value, copying would dominate."""
 PLAIN_SHARE = 20
-"""One of this many operations is a plain client's."""
+"""Clients without a session send one operation per this many of the Clerks."""
 DOWN_SECONDS = 1.0
-"""How long a killed leader stays away, and a paused one silent."""
+"""How long the leader stays killed or paused."""
 START_SECONDS = 60.0
 SAY_SECONDS = 10.0
 CLERK = ClerkOptions(answer_timeout=1.0, session_ttl=120.0)
@@ -62,27 +61,27 @@ PLAIN = ClerkOptions(answer_timeout=1.0, sessions=False)
 
 @dataclass
 class Books:
-    """What clients were told."""
+    """The results that clients received."""
 
     appends: dict[str, Ledger] = field(default_factory=dict)
-    """By key."""
+    """The ledger of each key."""
     increments: Counter[str] = field(default_factory=Counter)
     """Acknowledged increments by counter."""
     open: Counter[str] = field(default_factory=Counter)
-    """Increments that may have happened, by counter."""
+    """Increments with an unknown outcome, by counter."""
     answers: dict[str, set[int]] = field(default_factory=dict)
-    """Answers to increments by counter."""
+    """The values that increments returned, by counter."""
     repeated_answers: int = 0
-    """Increments that got an answer that another one had got before."""
+    """Increments that returned the same value as an earlier one."""
     errors: Counter[str] = field(default_factory=Counter)
     slow: list[float] = field(default_factory=list)
-    """Seconds that operations took, of one in a hundred."""
+    """Latencies in seconds, of a sample of the operations."""
     done: int = 0
 
 
 @dataclass
 class Result:
-    """What came out."""
+    """The result of a run."""
 
     operations: int
     seconds: float
@@ -90,7 +89,7 @@ class Result:
     counters_lost: int
     """By how much counters are lower than what was acknowledged."""
     counters_doubled: int
-    """By how much they are higher, beyond what may have happened."""
+    """By how much counters exceed the acknowledged increments plus those with an unknown outcome."""
     repeated_answers: int
     errors: dict[str, int]
     retries: int
@@ -99,7 +98,7 @@ class Result:
     pauses: int
     leader_changes: int
     snapshot_index: int
-    """The lowest index, of all nodes, of a snapshot that took the log's place."""
+    """The lowest snapshot index among the nodes."""
     answers_passed: int
     answers_cut: int
     connections_cut: int
@@ -113,7 +112,7 @@ class Result:
 
     @property
     def cut_share(self) -> float:
-        """The part of all answers that was thrown away."""
+        """The fraction of replies that the proxies dropped."""
         return self.answers_cut / max(1, self.answers_cut + self.answers_passed)
 
     @property
@@ -127,7 +126,7 @@ class Result:
 
 
 class Load:
-    """Clerks with several calls under way each, until this many operations are done."""
+    """Clerks with several calls in flight each, which run a given number of operations."""
 
     def __init__(self, servers: list[str], operations: int, clerks: int, workers: int) -> None:
         self.clerks = [Clerk(servers, timeout=CALL_SECONDS, options=CLERK) for _ in range(clerks)]
@@ -154,7 +153,7 @@ class Load:
             await clerk.close()
 
     async def _work(self, clerk: Clerk, name: str) -> None:
-        """Append and increment in turns."""
+        """Alternate between appends and increments."""
         books, counter = self.books, f"count:{name}"
         ledger = Ledger("")
         for number in self._numbers:
@@ -200,7 +199,7 @@ class Load:
             raise BenchError(f"{ledger.key} is {length} bytes long after an append, not {ledger.length}")
 
     async def _work_plainly(self, name: str) -> None:
-        """Increment without a session, and send again what got no answer."""
+        """Increment without a session, and retry when the outcome is unknown."""
         for _ in self._plain_numbers:
             while True:
                 try:
@@ -212,7 +211,7 @@ class Load:
             self.plain_sent[name] += 1
 
 
-# -- the disturbances -------------------------------------------------------------------------------------
+# -- fault injection --------------------------------------------------------------------------------------
 
 
 class Nemesis:
@@ -226,7 +225,7 @@ class Nemesis:
         self._last_leader: int | None = None
 
     async def run(self) -> None:
-        """Disturb until cancelled."""
+        """Inject faults until cancelled."""
         while True:
             await asyncio.sleep(self._every)
             await self._disturb(self._random.random() < 0.5)
@@ -261,7 +260,7 @@ class Nemesis:
 
 
 async def run(cluster: LocalCluster, options: argparse.Namespace) -> Result:
-    """Run load and disturbances, then judge."""
+    """Run the load under fault injection, then check the results."""
     ports = free_ports(len(cluster.nodes))
     proxies = []
     for node, port in zip(cluster.nodes.values(), ports, strict=True):
@@ -332,7 +331,7 @@ def _serves(address: str) -> bool:
 def _judge(
     cluster: LocalCluster, load: Load, nemesis: Nemesis, proxies: list[CuttingProxy], seconds: float
 ) -> Result:
-    """Read everything from the nodes in turns, and compare."""
+    """Read all keys, round-robin from the nodes, and compare them with what clients were told."""
     books = load.books
     addresses = itertools.cycle([node.client_address for node in cluster.nodes.values()])
 
@@ -378,7 +377,7 @@ def _judge(
 
 
 def print_result(result: Result) -> None:
-    """Print what came out, as sentences."""
+    """Print a summary of the result."""
     rate = result.operations / result.seconds
     print(f"{result.operations:,} operations of Clerks in {result.seconds:.0f} s, {rate:,.0f}/s")
     print(

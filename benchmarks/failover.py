@@ -1,12 +1,12 @@
-"""How long clients wait when the leader is killed, and whether anything they were told gets lost.
+"""How long clients wait when the leader is killed, and whether any acknowledged write is lost.
 
     python benchmarks/failover.py --rounds 10 --etcd
 
-In every round clients on the two nodes that do not lead append unique tokens to their own keys as fast as
-they go, and read them back now and then. The leader gets SIGKILL; what the clients see is recorded; the node
-is started again and catches up under the same load. At the end all keys are read from every node, and every
-acknowledged append must be there exactly once, in order. The exit status is 1 when an operation failed or
-anything was lost, doubled or read wrongly.
+In every round clients on the two followers append unique tokens to their own keys in a closed loop, and read
+them back now and then. The leader gets SIGKILL; what the clients see is recorded; the node is started again
+and catches up under the same load. At the end all keys are read from every node, and every acknowledged
+append must be there exactly once, in order. The exit status is 1 when an operation failed or anything was
+lost, duplicated or read wrongly.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ TABLE_WIDTH = 160
 
 @dataclass
 class Round:
-    """What one kill did. Gaps in milliseconds."""
+    """The effect of one leader kill. Gaps are in milliseconds."""
 
     killed: int
     """Node id, or position of the etcd member."""
@@ -54,20 +54,20 @@ class Round:
     operations: int
     errors: dict[str, int] = field(default_factory=dict)
     client_gaps_ms: list[float] = field(default_factory=list)
-    """The same for each client."""
+    """The longest time without a success, for each client."""
     steady_gap_ms: float | None = None
-    """Longest time that one client went without a success before the kill: what is no news."""
+    """Longest time that one client went without a success before the kill, as a baseline."""
     rejoin_gap_ms: float | None = None
-    """The same while the node came back."""
+    """Longest time that one client went without a success while the node rejoined."""
     catch_up_seconds: float | None = None
-    """From the start of the process until it had applied all that was committed."""
+    """Time from the restart of the process until it had applied all committed entries."""
 
 
 # -- our cluster ------------------------------------------------------------------------------------------
 
 
 class Failover:
-    """The rounds against our cluster, and the books of all their clients."""
+    """Runs the rounds against our cluster, and keeps the ledgers of all their clients."""
 
     def __init__(self, ours: Ours, options: argparse.Namespace) -> None:
         self.ours = ours
@@ -100,7 +100,8 @@ class Failover:
         def worst_client(begin: float, end: float) -> list[float]:
             return [longest_gap(client.successes, begin, end) * 1e3 for client in clients]
 
-        # The gap in progress at the kill belongs to the kill: only those that ended before are what is usual.
+        # The gap in progress at the kill is due to the kill. Only gaps that ended before it form the
+        # baseline.
         steady = [
             longest_gap([t for t in client.successes if start <= t <= killed], start, start) * 1e3
             for client in clients
@@ -119,7 +120,7 @@ class Failover:
         )
 
     async def _disturb(self, leader: int, clients: list[AppendClient]) -> tuple[float, float, float, float]:
-        """Kill and restart; returns when load had begun, the kill, the restart, and when all was well."""
+        """Kill and restart the leader. Return the times of load start, kill, restart and catch-up."""
         await self._all_succeed(clients, time.monotonic())
         start = time.monotonic()
         await asyncio.sleep(self.options.steady)
@@ -137,7 +138,7 @@ class Failover:
         await asyncio.to_thread(self.cluster.start, leader)
         await asyncio.to_thread(self._wait_caught_up, leader)
         caught_up = time.monotonic()
-        # One more look at all clients, so that the last gap has an end.
+        # Wait for one more success of each client, so that the last gap has an end.
         await self._all_succeed(clients, caught_up)
         return start, killed, restarted, caught_up
 
@@ -165,7 +166,7 @@ class Failover:
         wait_for(caught_up, CATCH_UP_SECONDS, f"node {node_id} to catch up after its restart")
 
     def final_reading(self) -> Verdict:
-        """Read every key from every node and judge it."""
+        """Read every key from every node and check it against its ledger."""
         total = Verdict()
         for address in self.cluster.servers:
             for client in self.clients:
@@ -188,7 +189,7 @@ async def _rounds(failover: Failover, count: int) -> list[Round]:
 
 
 def run_ours(directory: Path, options: argparse.Namespace) -> tuple[list[Round], Verdict, list[str]]:
-    """Run all rounds against our cluster; returns them, the verdict, and sentences on what was wrong."""
+    """Run all rounds against our cluster. Return them, the anomaly counts, and descriptions of anomalies."""
     with Ours(directory) as ours, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         failover = Failover(ours, options)
         rounds = runner.run(_rounds(failover, options.rounds))

@@ -1,4 +1,4 @@
-"""What a cluster takes on disk and in memory, sampled while it is loaded."""
+"""A cluster's disk and memory usage, sampled under load."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ SAMPLE_SECONDS = 0.25
 
 @dataclass(frozen=True)
 class Sample:
-    """One look at one node. All in bytes."""
+    """One sample of one node, in bytes."""
 
     log: int
-    """Files of the write-ahead log, the one that is filled ahead of need included."""
+    """Size of the write-ahead log, including the preallocated segment."""
     state: int
-    """Files of the state directories."""
+    """Size of the state directories."""
     memory: int
     """Resident memory of the process."""
 
 
 @dataclass
 class Footprint:
-    """All samples of some time, by node."""
+    """The samples of one period, by node."""
 
     samples: dict[int, list[Sample]] = field(default_factory=dict)
 
@@ -57,7 +57,7 @@ def resident(pid: int) -> int:
 
 
 def look(cluster: LocalCluster) -> dict[int, Sample]:
-    """Look at every node that runs."""
+    """Take a sample of every running node."""
     found = {}
     for node in cluster.running:
         assert node.pid is not None

@@ -1,8 +1,8 @@
-"""What every benchmark needs: processes that are always ended, free ports, facts about the machine.
+"""What every benchmark needs: child processes that are always cleaned up, free ports, facts about the
+machine.
 
-The programs of this directory start real servers on loopback and load them. Everything here is about doing
-that without a trace: a server is a process that we started and know by its id, it is paused, resumed and
-ended by that id alone, and it dies with us even when we are killed.
+The benchmarks start real servers on loopback and must leave nothing behind. A server is paused, resumed and
+killed only by its process id, and it dies with the benchmark even if that is killed.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ OUTPUT_TAIL_CHARACTERS = 1500
 
 
 class BenchError(Exception):
-    """A benchmark cannot go on; the message is a sentence for the person who ran it."""
+    """A benchmark cannot continue. The message is meant for the user."""
 
 
 # -- processes --------------------------------------------------------------------------------------------
 
 
 class Server:
-    """A server process that we started: paused, resumed and ended by its id, and never outliving us."""
+    """A child server process that is controlled by its process id and never outlives the benchmark."""
 
     def __init__(self, name: str, command: list[str], directory: Path) -> None:
         self.name = name
@@ -61,7 +61,7 @@ class Server:
         return self.process.pid
 
     def start(self) -> None:
-        """Start the process; see `wait_for` for when it serves."""
+        """Start the process without waiting until it serves; use `wait_for` for that."""
         self.directory.mkdir(parents=True, exist_ok=True)
         # Variables such as ETCD_NAME would silently change what is measured.
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_") or "ARCH" in k}
@@ -78,7 +78,7 @@ class Server:
             )
 
     def check(self) -> None:
-        """Raise when the process has left by itself."""
+        """Raise BenchError if the process has exited."""
         if self.process is not None and self.process.poll() is not None:
             raise BenchError(
                 f"{self.name} left with status {self.process.returncode}; the end of its log:\n{self.tail()}"
@@ -119,7 +119,7 @@ def _leave_on_signals() -> None:
 
 
 def run_main(main: Callable[[], int | None]) -> NoReturn:
-    """Run a program; what fails ends it with a sentence."""
+    """Run a benchmark's `main`, turning expected failures into an error message and exit status 1."""
     _leave_on_signals()
     try:
         sys.exit(main())
@@ -130,12 +130,12 @@ def run_main(main: Callable[[], int | None]) -> NoReturn:
 
 
 def say(sentence: str) -> None:
-    """Tell how far a program is."""
+    """Print a progress message."""
     print(sentence, file=sys.stderr, flush=True)
 
 
 def wait_for(condition: Callable[[], bool], seconds: float, what: str) -> None:
-    """Poll until the condition holds; a `BenchError` that says what was awaited when it does not."""
+    """Poll until the condition holds. On timeout, raise a `BenchError` that names `what` was awaited."""
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() >= deadline:
@@ -144,7 +144,7 @@ def wait_for(condition: Callable[[], bool], seconds: float, what: str) -> None:
 
 
 def require_program(name: str, package: str) -> str:
-    """Return the path of a program, or say which package brings it."""
+    """Return the path of a program, or raise a `BenchError` that names its Debian package."""
     path = shutil.which(name)
     if path is None:
         raise BenchError(f"{name} is not installed; it comes with Debian's package {package}")
@@ -172,8 +172,8 @@ def run_output(command: list[str], seconds: float, **environment: str) -> str:
 
 
 def cpu_seconds(pid: int) -> float:
-    """Return the processor time that a process with all its threads has used."""
-    # The name, in parentheses, may hold spaces; fields are counted from behind it.
+    """Return the CPU time that a process has used, over all its threads."""
+    # The process name, in parentheses, may contain spaces, so fields are counted from after it.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     utime, stime = int(fields[11]), int(fields[12])
     return (utime + stime) / CLOCK_TICKS
@@ -202,7 +202,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 def pack_command(*argv: str | bytes) -> bytes:
     """Encode one command as a Redis client does."""
-    # Its stub describes a tuple of exactly one argument.
+    # The type stub of hiredis wrongly allows only a tuple of one argument.
     anything: Any = argv
     packed: bytes = hiredis.pack_command(anything)
     return packed
@@ -238,7 +238,7 @@ def resp_call(address: str, *argv: str | bytes, seconds: float = 2.0) -> object:
 
 
 def answers(address: str, *argv: str | bytes) -> bool:
-    """True when a server gives something other than an error for a command."""
+    """Return whether a server answers a command with something other than an error."""
     try:
         resp_call(address, *argv)
     except BenchError:
@@ -247,7 +247,7 @@ def answers(address: str, *argv: str | bytes) -> bool:
 
 
 def raft_fact(address: str, name: str) -> int:
-    """Return a number of a BalsaDB node's `INFO raft`."""
+    """Return a numeric field of a BalsaDB node's `INFO raft`."""
     info = resp_call(address, "INFO", "raft", seconds=5.0)
     for line in info.decode().splitlines() if isinstance(info, bytes) else ():
         key, _, value = line.partition(":")
@@ -261,7 +261,7 @@ def raft_fact(address: str, name: str) -> int:
 
 @dataclass(frozen=True)
 class Machine:
-    """What a number is worth only together with."""
+    """The hardware and system facts that must accompany any result."""
 
     processor: str
     cores: int
@@ -271,14 +271,14 @@ class Machine:
     file_system: str
     """Type of the file system that holds the data; on tmpfs a sync costs nothing and nothing is durable."""
     sync_p50_ms: float
-    """Median of an fdatasync of 4 KiB appended to a file there."""
+    """Median latency of an fdatasync after a 4 KiB write on that file system."""
     sync_p99_ms: float
     load_before: float
-    """Load average of the last minute before we began: other work makes every number worse."""
+    """The one-minute load average before the benchmark. Other work makes every result worse."""
 
     @classmethod
     def inspect(cls, directory: Path) -> Machine:
-        """Look at this machine and measure its disk for a moment."""
+        """Collect the facts, which includes a short measurement of the disk."""
         times = sorted(_sync_times(directory / "sync-probe"))
         return cls(
             processor=_processor(),
@@ -293,7 +293,7 @@ class Machine:
         )
 
     def lines(self) -> list[str]:
-        """Return the facts as sentences, with a warning where they spoil the numbers."""
+        """Return the facts as lines of text, with warnings about conditions that distort results."""
         lines = [
             f"machine: {self.processor}, {self.cores} cores, {self.memory_gib:.0f} GiB; {self.kernel}; "
             f"Python {self.python}; everything, load generators included, runs on these cores",

@@ -1,4 +1,4 @@
-"""Silent connections to a server, held by a process of their own, for `scale.py`."""
+"""Idle connections to a server, held by a separate process, for `scale.py`."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from collections.abc import Iterator
 from harness import BenchError, split_address
 
 CLIENTS_PER_ADDRESS = 4_000
-"""This many of them share one source address: there are only so many ports."""
+"""Connections per source address, because ephemeral ports are limited."""
 CONNECT_SECONDS = 30.0
 READY_SECONDS = 120.0
 
 
 @contextlib.contextmanager
 def idle_clients(address: str, count: int) -> Iterator[None]:
-    """Keep this many connections for as long as the block lasts. Raises BenchError when one is missing."""
+    """Hold `count` idle connections during the block. Raises BenchError if any fails or is closed."""
     command = [sys.executable, __file__, address, str(count)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin is not None
@@ -51,7 +51,7 @@ def _is_open(connection: socket.socket) -> bool:
 
 
 def _hold(server: tuple[str, int], count: int) -> None:
-    """Connect and say `ready`; when the input ends, say how many connections are still open."""
+    """Connect and print `ready`. When stdin ends, print how many connections are still open."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     connections = [

@@ -1,8 +1,8 @@
-"""A network on this machine, on which packets take as long as between machines.
+"""An emulated LAN on this machine, with a configurable round-trip time.
 
-Each of three nodes has a network namespace, and so has this process with the load generators; `relay.c`
-carries the packets between them. Needs root and iproute2. The relay takes processor time from the systems
-that are measured, so compare only what was measured over it.
+Each of three nodes has its own network namespace, as does this process with the load generators, and
+`relay.c` forwards packets between them. Needs root and iproute2. The relay takes CPU time from the systems
+under test, so compare its results only with each other.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from loads import compile_c
 
 NODES = 3
 WAKING_US = 60
-"""What a round trip takes beyond the time for which both packets are held."""
+"""The overhead of a one-way trip in addition to the relay's configured delay."""
 CLONE_NEWNET = 0x40000000
 COMMAND_SECONDS = 10.0
 
 
 class Lan:
-    """Made when entered, and removed on leaving. Until then this process is in the clients' namespace."""
+    """A context manager that creates the network, and moves this process into the clients' namespace."""
 
     def __init__(self, round_trip_ms: float) -> None:
         if os.geteuid() != 0:
@@ -54,7 +54,7 @@ class Lan:
         self._stack.close()
 
     def inside(self, node: int) -> list[str]:
-        """Return what to put before a command that runs on a node."""
+        """Return the prefix that runs a command in a node's namespace."""
         return [self._ip, "netns", "exec", self._names[node - 1]]
 
     def _make(self) -> None:
@@ -76,14 +76,14 @@ class Lan:
         self._stack.callback(_enter, os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC))
         _enter(os.open(f"/run/netns/{self._names[-1]}", os.O_RDONLY | os.O_CLOEXEC))
         with open("/proc/sys/net/ipv4/ip_nonlocal_bind", "w") as file:
-            file.write("1")  # who starts a node tries first whether its address is free
+            file.write("1")  # the launcher test-binds each node's address from this namespace
 
     def _run(self, *words: str) -> None:
         run_output([self._ip, *words], COMMAND_SECONDS)
 
 
 def _enter(namespace: int) -> None:
-    """Let this thread, and what it starts, be in another network namespace."""
+    """Move this thread, and the processes that it starts, into another network namespace."""
     failed = ctypes.CDLL(None, use_errno=True).setns(namespace, CLONE_NEWNET)
     os.close(namespace)
     if failed:

@@ -31,7 +31,7 @@ from report import print_rows
 MIB = 1024 * 1024
 PATIENCE_SECONDS = 600
 TOGETHER = 48
-"""Values in one reply or one entry, where those may have 64 MiB."""
+"""Values per reply or log entry, both of which are limited to 64 MiB."""
 READERS = 16
 PARTS = ("read", "delete", "expire")
 DELETE = b"return redis.call('DEL', unpack(KEYS))"
@@ -40,7 +40,7 @@ Command: TypeAlias = tuple[bytes | int, ...]
 
 
 class Cap:
-    """Kills nodes that exceed a limit, and keeps the peak of each."""
+    """Kills nodes that exceed a memory limit, and tracks each node's peak resident memory."""
 
     def __init__(self, cluster: LocalCluster, mib: int) -> None:
         self._cluster, self._mib = cluster, mib
@@ -54,11 +54,11 @@ class Cap:
             time.sleep(POLL_SECONDS)
 
     def look(self, *, anew: bool = False) -> list[int]:
-        """Return the peaks in MiB; `anew`: and begin the next ones."""
+        """Return each node's peak in MiB. With `anew`, also reset the peaks."""
         with self._lock:
             for node in self._cluster.nodes.values():
                 if (pid := node.pid) is not None:
-                    with contextlib.suppress(OSError):  # it has ended meanwhile
+                    with contextlib.suppress(OSError):  # the process has exited
                         self._look_at(node.id, pid, anew)
             peaks = list(self._peaks.values())
             if anew:
@@ -100,7 +100,7 @@ def expect(what: str, found: object, wanted: object) -> None:
 
 
 class Phases:
-    """What is done to the values, in its order."""
+    """The phases of the benchmark."""
 
     def __init__(self, cluster: LocalCluster, count: int) -> None:
         self.cluster = cluster
@@ -145,7 +145,7 @@ class Phases:
             wait_for(answers, PATIENCE_SECONDS, f"an answer of {address}")
 
     def write(self) -> None:
-        """Make each value by SETRANGE, so that the log is short and a restart replays much."""
+        """Create each value with SETRANGE, so that the log stays small and a restart replays many values."""
         began = time.monotonic()
         for keys in self._groups():
             expect(
@@ -154,7 +154,7 @@ class Phases:
         self._write_seconds = time.monotonic() - began
 
     def read(self) -> None:
-        """Read every value, in portions that a reply may have."""
+        """Read every value, in batches that fit into a reply."""
         value = bytes(MIB - 1) + b"x"
         for number, keys in enumerate(self._groups()):
             found = (
@@ -163,7 +163,7 @@ class Phases:
             expect("values", found == [value] * len(keys), True)
 
     def read_too_much(self) -> None:
-        """Ask for everything at once, which the node may refuse."""
+        """Request all values at once, which the node may reject."""
         self.ask((b"MGET", *self.keys))
         for first in ([], [(b"DEL", b"absent")]):
             with contextlib.suppress(ConnectionResetError):
@@ -171,7 +171,7 @@ class Phases:
                     pass
 
     def leave_unread(self) -> None:
-        """Let clients ask for long replies at the same time, and take none."""
+        """Let several clients request large replies at once and never read them."""
         with contextlib.ExitStack() as stack:
             for keys in self._groups()[:READERS]:
                 connection = stack.enter_context(socket.create_connection(split_address(self.address)))
@@ -179,7 +179,7 @@ class Phases:
             self.settle()
 
     def look(self) -> None:
-        """Ask what needs no value."""
+        """Run commands that need only a key's metadata."""
         keys, count = self.keys, len(self.keys)
         expect("EXISTS, TOUCH", self.ask((b"EXISTS", *keys), (b"TOUCH", *keys)), [count, count])
         for name, reply in ((b"TTL", -1), (b"TYPE", b"string"), (b"STRLEN", MIB)):
@@ -187,7 +187,7 @@ class Phases:
         expect("EVAL", self.ask((b"EVAL", MEASURE, count, *keys)), [count * MIB])
 
     def scan(self) -> None:
-        """Go through all keys."""
+        """Enumerate all keys."""
         cursor = b"0"
         found: list[bytes] = []
         while cursor != b"0" or not found:
@@ -200,12 +200,12 @@ class Phases:
         expect("RANDOMKEY", set(self.ask(*[(b"RANDOMKEY",)] * 100)) - set(self.keys), set())
 
     def delete(self) -> None:
-        """Remove all by one command, behind a restart so that no key is in memory."""
+        """Delete all keys with one command, after a restart so that none is cached."""
         self._restart()
         expect("DEL", self.ask((b"DEL", *self.keys)), [len(self.keys)])
 
     def delete_in_other_ways(self) -> None:
-        """Remove a quarter in each way."""
+        """Delete a quarter of the keys each with UNLINK, a pipeline, a transaction and a script."""
         first, second, third, fourth = (self.keys[start::4] for start in range(4))
         expect("UNLINK", self.ask((b"UNLINK", *first)), [len(first)])
         expect("pipeline", self.ask(*((b"DEL", key) for key in second)), [1] * len(second))
@@ -215,8 +215,8 @@ class Phases:
         expect("EVAL", self.ask((b"EVAL", DELETE, len(fourth), *fourth)), [len(fourth)])
 
     def expire(self) -> None:
-        """Give all keys one deadline, and wait until they are gone."""
-        moment = time.time() + 2 * self._write_seconds  # a new deadline writes the value again
+        """Give all keys the same expiry time, and wait until they are gone."""
+        moment = time.time() + 2 * self._write_seconds  # setting an expiry time rewrites the value
         for keys in self._groups():
             replies = self.ask(*((b"PEXPIREAT", key, int(moment * 1000)) for key in keys))
             expect("PEXPIREAT", replies, [1] * len(keys))
@@ -230,7 +230,7 @@ class Phases:
         self.settle()
 
     def restart(self) -> None:
-        """Kill all nodes, start them, and find no key."""
+        """Kill and restart all nodes, and check that no key is left."""
         self._restart()
         expect("DBSIZE", self.ask((b"DBSIZE",)), [0])
 
@@ -251,7 +251,7 @@ def measure(cluster: LocalCluster, values: int, cap_mib: int, parts: Sequence[st
 
 
 def main() -> None:
-    """Run it."""
+    """Run the benchmark."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument(
         "--values", type=int, default=5120, help="how many of 1 MiB, 4 to 8,000 (default 5,120)"

@@ -1,7 +1,7 @@
 """Load generators and their results: `respbench` for RESP, `etcdbench` for etcd.
 
-Both are compiled programs whose clients are closed loops, so that the generator is neither the bottleneck
-nor a difference. A result is what one generator measured in one cell; `merge` joins generators that ran at
+Both are compiled programs whose clients are closed loops, so that the generator is not the bottleneck and
+favours no system. A result is what one generator measured in one cell; `merge` joins generators that ran at
 the same time.
 """
 
@@ -34,14 +34,14 @@ from harness import (
 VALUE_BYTES = 256
 KEYS = 10_000
 COMMANDS = {"SET": "SET key:{key} {value}", "GET": "GET key:{key}"}
-"""What is sent for an operation."""
+"""The respbench template of each operation."""
 FILL_CHUNK = 500
 """Keys or elements in one command while a server is filled."""
 FILL_CONNECTIONS = 4
 FILL_SECONDS = 600.0
 
 PATIENCE_SECONDS = 60.0
-"""A generator that takes so much longer than it was meant to has failed."""
+"""A generator that overruns its duration by this much has failed."""
 GOPATH = "/usr/share/gocode"
 """Where Debian's golang-*-dev packages put their sources."""
 BUILD_SECONDS = 600
@@ -65,10 +65,10 @@ class Result:
     client_gap_ms: float = 0.0
     first_error: str = ""
     steps: tuple[tuple[float, float], ...] = ()
-    """How many operations took at most so long, ascending: (milliseconds, operations)."""
+    """The cumulative latency distribution, as ascending pairs of (milliseconds, operations)."""
 
     def within(self, ms: float) -> float:
-        """Return how many operations took at most so long, in a straight line between two steps."""
+        """Return how many operations took at most `ms`, interpolating linearly between two steps."""
         above = bisect_right(self.steps, ms, key=itemgetter(0))
         if above in (0, len(self.steps)):
             return self.steps[-1][1] if above else 0.0
@@ -77,10 +77,10 @@ class Result:
 
 
 def merge(results: Sequence[Result]) -> Result:
-    """Join generators that ran side by side, whose `steps` are known.
+    """Combine the results of generators that ran concurrently. Each must have `steps`.
 
-    The rate is all operations over the time of the slowest, which is fair to the reader alone. The
-    latencies are those of all operations together, like those of a single generator.
+    The rate is the total of operations over the slowest generator's time, which errs on the low side. The
+    percentiles are those of all operations together, as if from a single generator.
     """
     if len(results) == 1:
         return results[0]
@@ -99,7 +99,7 @@ def merge(results: Sequence[Result]) -> Result:
 
 
 def _quantile(results: Sequence[Result], share: float) -> float:
-    """Return how long that share of all operations took at most."""
+    """Return a latency quantile over all results."""
     wanted = share * sum(r.operations for r in results)
     before, fewer = 0.0, 0.0
     for ms in sorted({ms for r in results for ms, _ in r.steps}):
@@ -111,7 +111,7 @@ def _quantile(results: Sequence[Result], share: float) -> float:
 
 
 def shares(total: int, parts: int) -> list[int]:
-    """Split a number into equal whole parts, the first ones greater by one where it does not divide."""
+    """Split an integer into nearly equal parts. The first ones get the remainder."""
     return [total // parts + (1 if i < total % parts else 0) for i in range(parts)]
 
 
@@ -119,7 +119,9 @@ def shares(total: int, parts: int) -> list[int]:
 
 
 def write_all(address: str, commands: Iterator[bytes]) -> None:
-    """Send packed commands over some connections, one at a time on each. Raises BenchError for a refusal."""
+    """Send packed commands over a few connections, without pipelining. Raises BenchError on an
+    error reply.
+    """
     lock, failures = threading.Lock(), list[object]()
 
     def send() -> None:
@@ -145,7 +147,7 @@ def write_all(address: str, commands: Iterator[bytes]) -> None:
 
 
 def fill(address: str, numbers: Sequence[int] = range(KEYS), value: str = "x" * VALUE_BYTES) -> None:
-    """Set the keys that respbench makes of the numbers, so that each GET finds a value."""
+    """Set the keys that respbench derives from these numbers, so that every GET finds a value."""
     pair = b"$16\r\nkey:%012d\r\n" + f"${len(value)}\r\n{value}\r\n".encode().replace(b"%", b"%%")
 
     def commands() -> Iterator[bytes]:
@@ -166,10 +168,10 @@ def load_resp(
     value_bytes: int = VALUE_BYTES,
     rate: int = 0,
 ) -> Result:
-    """Run one respbench for each address, all at once, with the clients shared out evenly.
+    """Run one respbench per address concurrently, with the clients divided evenly.
 
-    `operation` is SET, GET, or the commands themselves, as `respbench.c` describes them.
-    With a `rate` this many commands a second come when they come, whatever became of those before.
+    `operation` is SET, GET, or command templates as described in `respbench.c`. With a `rate`, the load is
+    open-loop: that many commands arrive per second, regardless of earlier replies.
     """
     with ExitStack() as stack:
         processes: list[subprocess.Popen[str]] = []
@@ -286,7 +288,7 @@ def _compile_go(source: Path, program: Path) -> None:
 
 
 def compile_c(name: str) -> str:
-    """Return the path of a program whose source lies here."""
+    """Compile a C file in this directory, unless it is cached, and return the program's path."""
     return str(_build(Path(__file__).parent / name, _compile_c))
 
 

@@ -1,13 +1,14 @@
-"""How long clients wait while members are added, removed and replaced, and leadership is handed over.
+"""How long clients wait while members are added, removed and replaced, and leadership is transferred.
 
     python benchmarks/membership.py --operations 200
 
 Random operations on a cluster of real processes with three to five voters: a new node joins, a node leaves
-(the leader too), a live or a dead node is replaced, another node leads. Around each one, clients on the nodes
-that stay append unique tokens to their own keys as fast as they go. The unavailability of an operation is the
-longest time in which no client at all had a success, and the longest that one client waited. Afterwards every
-key is read, and every acknowledged append must be there exactly once, in order. The exit status is 1 when
-an operation of a client failed, a change did not end, or anything was lost, doubled or read wrongly.
+(the leader too), a live or a dead node is replaced, leadership is transferred. Around each one, clients on
+the nodes that stay append unique tokens to their own keys in a closed loop. The unavailability of an
+operation is the longest time in which no client at all had a success, and the longest that one client waited.
+Afterwards every key is read, and every acknowledged append must be there exactly once, in order. The exit
+status is 1 when an operation of a client failed, a change did not end, or anything was lost, duplicated or
+read wrongly.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class Operation:
 
 
 class Cluster:
-    """The cluster, and who is in it."""
+    """A cluster whose membership is changed at random."""
 
     def __init__(self, local: LocalCluster, seed: int) -> None:
         self.local = local
@@ -66,7 +67,7 @@ class Cluster:
         """The greatest id that was ever used."""
 
     def draw(self) -> str:
-        """Draw an operation that fits the number of voters."""
+        """Pick a random operation that the current number of voters allows."""
         size = len(self.local.nodes)
         fitting = [
             kind
@@ -90,7 +91,7 @@ class Cluster:
                 return None
 
     def carry_out(self, kind: str, leaving: int | None) -> None:
-        """Do it, and wait until the cluster says that it is done."""
+        """Perform a membership operation, and wait until the cluster reports it complete."""
         local = self.local
         asked = self.rng.choice([node for node in local.nodes if node != leaving])
         words: list[str] = []
@@ -125,7 +126,7 @@ class Cluster:
         leaving = await asyncio.to_thread(self.choose, kind)
         if kind == "replace a dead one" and leaving is not None:
             await asyncio.to_thread(self.local.kill, leaving)
-            await asyncio.sleep(1.5)  # its death is no news any more
+            await asyncio.sleep(1.5)  # let the cluster notice the failure first
         staying = [node for node in self.local.nodes.values() if node.id != leaving]
         clients = [
             AppendClient(node.client_address, f"membership:{number}:{node.id}:{i}")
@@ -158,7 +159,7 @@ class Cluster:
         )
 
     def _read(self, clients: list[AppendClient]) -> None:
-        """Read every key on some node and judge it."""
+        """Read every key from a random node and check it against its ledger."""
         address = self.rng.choice(list(self.local.nodes.values())).client_address
         for client in clients:
             self.wrong += client.wrong

@@ -1,11 +1,10 @@
-"""The longest wait of a client under steady writes at all nodes, and what stood still meanwhile.
+"""The maximum client latency under steady writes at all nodes, and what stalled at that time.
 
     python benchmarks/pauses.py --seconds 600 --rate 5000 --round-trip 0.5
 
-The load runs in periods of some seconds. Beside it, processes that have nothing to do with BalsaDB take the
-machine's own pauses: one on each processor that only sleeps, and one that syncs a file. Each period with a
-long wait is printed with those, with the share of the processors that the host of a virtual machine has
-withheld, and with the longest turn and sync that the nodes have counted.
+The load runs in periods of a few seconds. Independent probe processes measure the machine's own stalls: one
+per CPU that only sleeps, and one that syncs a file. Each period with a high latency is printed with the
+probes' stalls, the CPU steal time, and the longest turn and sync in the nodes' metrics.
 """
 
 from __future__ import annotations
@@ -38,14 +37,14 @@ BUCKET = re.compile(r'balsadb_(turn|wal_sync)_duration_seconds_bucket\{le="(.+)"
 
 
 class Probe:
-    """A process that does something small again and again, and notes the longest time that this took."""
+    """A process that repeats a small action and records its longest duration."""
 
     def __init__(self, prepare: Callable[[], Callable[[], object]]) -> None:
         self._longest = multiprocessing.RawValue("d", 0.0)
         self.process = multiprocessing.get_context("fork").Process(target=self._run, args=[prepare])
 
     def _run(self, prepare: Callable[[], Callable[[], object]]) -> None:
-        with contextlib.suppress(PermissionError):  # so that no other process can hold it up
+        with contextlib.suppress(PermissionError):  # real-time priority: no other process delays it
             os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
         work = prepare()
         while True:
@@ -83,7 +82,7 @@ def probing(prepare: Callable[[], Callable[[], object]]) -> Iterator[Probe]:
 
 
 def count_durations(ours: Ours) -> Counter[tuple[str, float]]:
-    """Return how many turns and syncs of all nodes have taken at most this many seconds."""
+    """Return the histograms of turn and sync durations, summed over all nodes, by name and bucket bound."""
     counts: Counter[tuple[str, float]] = Counter()
     for node in ours.cluster.nodes.values():
         with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=10) as answer:
@@ -93,14 +92,14 @@ def count_durations(ours: Ours) -> Counter[tuple[str, float]]:
 
 
 def longest_ms(counts: Counter[tuple[str, float]], name: str) -> float:
-    """Return the least bound that all durations of a name keep."""
+    """Return the lowest bucket bound, in milliseconds, that covers all durations of a histogram."""
     return 1e3 * min(
         bound for one, bound in counts if one == name and counts[one, bound] == counts[one, math.inf]
     )
 
 
 def stolen_seconds() -> float:
-    """Return for how long the host has kept a processor of this machine waiting, on average."""
+    """Return the steal time since boot, averaged over the CPUs."""
     ticks = int(Path("/proc/stat").read_text().split(maxsplit=9)[8])
     return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
 

@@ -3,10 +3,10 @@
     python benchmarks/profile_nodes.py
 
 For each load the cost of an operation is taken from /proc while no profiler runs, and then a sampling
-profiler (py-spy) says which part of it each stage is: a clock inside of the servers would cost more than
-many a stage. Beside it stands the floor: what a server costs that does nothing but read commands and write
-answers, in the same event loop under the same load, and what a sync and a send to a sleeping process cost by
-themselves.
+profiler (py-spy) says which part of it each stage is: timers inside the servers would cost more than many of
+the stages. For comparison there is a lower bound, the floor: the cost of a server that only reads commands
+and writes replies, on the same event loop under the same load, plus the bare cost of a sync and of a send to
+a sleeping process.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ from systems import Ours
 CELLS = (Cell("SET", 1), Cell("SET", 64), Cell("SET", 64, 16), Cell("GET", 64))
 SAMPLES_PER_SECOND = 400
 SAMPLES_MIN = 50
-"""From fewer samples no shares are told."""
+"""Minimum number of samples for reporting a breakdown by stage."""
 ENDLESS_SECONDS = 3600.0
 PROBES = 1000
 TABLE_WIDTH = 160
@@ -57,27 +57,29 @@ SERVER_FLAG = "--floor-server"
 
 @dataclass(frozen=True)
 class Usage:
-    """Processor time of one process, in seconds."""
+    """CPU time of one process, in seconds."""
 
     loop: float
-    """Of the thread of the event loop."""
+    """CPU time of the event loop's thread."""
     kernel_ticks: float
     user_ticks: float
-    """How often a clock has found it inside and outside of the kernel."""
+    """The clock ticks that the event loop's thread spent in user mode; `kernel_ticks` has those in the
+    kernel.
+    """
     others: float
-    """Of all other threads: syncs, checkpoints, RocksDB."""
+    """CPU time of all other threads: syncs, checkpoints, RocksDB."""
 
     @classmethod
     def of(cls, pid: int) -> Usage:
         """Read the kernel's counters."""
-        # Nanoseconds are exact; which of them were the kernel's is only known from the ticks of a clock.
+        # schedstat has the exact total in nanoseconds, but only ticks tell kernel time from user time.
         user, kernel = _ticks(pid)
         loop = _seconds(Path(f"/proc/{pid}/task/{pid}"))
         threads = sum(_seconds(task) for task in Path(f"/proc/{pid}/task").iterdir())
         return cls(loop, kernel, user, threads - loop)
 
     def since(self, before: Usage, operations: int) -> Usage:
-        """Return what was used since, in microseconds for an operation."""
+        """Return the usage since `before`, in microseconds per operation."""
         each = 1e6 / operations
         return Usage(
             (self.loop - before.loop) * each,
@@ -88,7 +90,7 @@ class Usage:
 
     @property
     def kernel(self) -> float:
-        """What of `loop` was inside of the kernel."""
+        """The part of `loop` that was spent in the kernel."""
         return self.loop * self.kernel_ticks / max(1, self.kernel_ticks + self.user_ticks)
 
 
@@ -103,36 +105,36 @@ def _seconds(task: Path) -> float:
 
 @dataclass(frozen=True)
 class Primitives:
-    """What the parts of the floor cost by themselves, in microseconds of processor time."""
+    """The CPU time of the system calls that make up the floor, in microseconds."""
 
     send_waking: float
-    """A send over loopback to a process that sleeps, such as one to a peer."""
+    """A send over loopback that wakes a sleeping process, as a send to a peer does."""
     receive: float
-    """A receive of what is there."""
+    """A receive of data that has already arrived."""
     sync: float
     """A write of 4 KiB and its fdatasync."""
 
 
 @dataclass(frozen=True)
 class Profile:
-    """One cell."""
+    """The measurements of one load."""
 
     cell: Cell
     rate: float
     entries_per_second: float
     usage: dict[str, Usage]
-    """By role, microseconds for an operation."""
+    """CPU usage by role, in microseconds per operation."""
     folded: dict[str, Folded]
     echo: float
-    """Of the server that does nothing, microseconds for an operation."""
+    """CPU time of the no-op server, in microseconds per operation."""
 
     @property
     def operations_per_entry(self) -> float:
-        """How many commands share an entry of the log; 0 when they make none."""
+        """Commands per log entry; 0 if the load creates no entries."""
         return self.rate / self.entries_per_second if self.entries_per_second > 1 else 0.0
 
     def floor(self, role: str, cost: Primitives) -> float | None:
-        """Return what no server with two peers could do without; None for what we do not know."""
+        """Return the minimum CPU time per operation for any server with two peers, or None if unknown."""
         if not self.operations_per_entry:
             return self.echo if role == "leader" else None
         peer = cost.send_waking + cost.receive
@@ -144,7 +146,7 @@ class Profile:
 
 
 class _Echo(asyncio.Protocol):
-    """Answers every SET and GET without keeping anything."""
+    """The no-op server: it answers every SET and GET without storing anything."""
 
     _BULK = b"$%d\r\n%b\r\n" % (VALUE_BYTES, b"x" * VALUE_BYTES)
 
@@ -152,7 +154,7 @@ class _Echo(asyncio.Protocol):
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        # A command that is cut by the end of a piece is counted where its name is: good enough here.
+        # Counting command names instead of parsing is accurate enough here.
         sets, gets = data.count(b"\r\nSET\r\n"), data.count(b"\r\nGET\r\n")
         if sets or gets:
             self._transport.write(b"+OK\r\n" * sets + self._BULK * gets)  # type: ignore[attr-defined]
@@ -168,7 +170,7 @@ async def serve_floor() -> None:
 
 @contextmanager
 def floor_server() -> Iterator[tuple[str, int]]:
-    """Run the server that does nothing; gives its address and process id."""
+    """Run the no-op server, and yield its address and process id."""
     process = subprocess.Popen(
         [sys.executable, __file__, SERVER_FLAG], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
@@ -181,12 +183,12 @@ def floor_server() -> Iterator[tuple[str, int]]:
 
 
 def measure_primitives(directory: Path, address: str) -> Primitives:
-    """Time the system calls, in processor time of this thread."""
+    """Measure the CPU time of the system calls on this thread."""
     command = pack_command("SET", "k", b"x" * VALUE_BYTES)
     sending = receiving = syncing = 0.0
     with socket.create_connection(split_address(address)) as connection:
         for _ in range(PROBES):
-            time.sleep(0.0005)  # so that the other one sleeps as well
+            time.sleep(0.0005)  # let the server go to sleep
             before = time.thread_time()
             connection.send(command)
             sending += time.thread_time() - before
@@ -214,7 +216,7 @@ def measure_primitives(directory: Path, address: str) -> Primitives:
 
 
 class Profiler:
-    """Measures cells of a cluster and of the server that does nothing."""
+    """Measures loads on a cluster and on the no-op server."""
 
     def __init__(self, ours: Ours, floor: tuple[str, int], directory: Path, seconds: float) -> None:
         self.ours = ours
@@ -261,7 +263,7 @@ class Profiler:
         return Usage.of(self.floor_pid).since(before, result.operations).loop
 
     def _sample(self, address: str, cell: Cell, pids: dict[str, int]) -> dict[str, Folded]:
-        """Load the cluster without end and look at both processes."""
+        """Profile the leader and a follower under continuous load."""
         command = resp_command(address, cell.operation, cell.clients, cell.pipeline, ENDLESS_SECONDS)
         load = subprocess.Popen(command, stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
         try:

@@ -1,10 +1,10 @@
-"""How many tasks a second Celery does on BalsaDB, beside one Redis that syncs every write.
+"""Celery's tasks per second on BalsaDB, compared with one Redis that syncs every write.
 
     .venv-programs/bin/python benchmarks/programs.py --runs 9 --seconds 3
 
-`make programs` makes that environment. Some threads send tasks that do nothing but say that they have run, so
-many at a time, and one worker does them. The systems are measured in turns, and the others stand still
-meanwhile. A task's time is from its sending until the program hears that it has run.
+`make programs` creates that environment. A few threads keep a fixed number of tasks in flight, and one worker
+runs them. A task only reports that it has run, and its latency is the time from sending it to that report.
+The systems are measured alternately, while the others are paused.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis, System
 
 RATIO_MIN = 0.7
-"""Of Redis' tasks a second, which BalsaDB should reach."""
+"""The target: BalsaDB's task rate as a fraction of Redis'."""
 TASK_SECONDS_MAX = 60.0
 SENDERS = 4
-"""Threads that send tasks, as those of a web server do. A single one would mostly wait for its answers."""
+"""Threads that send tasks, like those of a web server. A single one would mostly wait for replies."""
 TASK = "tell"
 
 
 def make_app(url: str) -> Any:
-    """Return Celery as its first steps make it."""
+    """Return a Celery app, set up as in Celery's tutorial."""
     from celery import Celery
 
     import balsadb.redis.celery  # noqa: F401
@@ -47,7 +47,7 @@ def make_app(url: str) -> Any:
 
 
 def work(url: str, port: int) -> None:
-    """Be the worker: each task sends back the number that it was given."""
+    """Run the worker. Each task sends its number back over UDP."""
     app, teller = make_app(url), socket.socket(type=socket.SOCK_DGRAM)
 
     def tell(number: int) -> None:
@@ -64,7 +64,7 @@ class Tasks:
         self.name, self.system = name, system
         self.rates: list[float] = []
         self.seconds: list[float] = []
-        """Of each task."""
+        """The latency of each task."""
         self._told = socket.socket(type=socket.SOCK_DGRAM)
         self._told.bind(("127.0.0.1", 0))
         self._told.settimeout(TASK_SECONDS_MAX)
@@ -87,10 +87,10 @@ class Tasks:
         self._worker.kill()
 
     def measure(self, seconds: float, under_way: int) -> None:
-        """Send tasks for so long."""
+        """Keep `under_way` tasks in flight for `seconds`, and record the rate and latencies."""
         self._worker.signal(signal.SIGCONT)
         self._send()
-        self._hear()  # it is awake
+        self._hear()  # the worker has resumed
         began, found = time.monotonic(), []
         sends = [self._senders.submit(self._send) for _ in range(under_way)]
         while (now := time.monotonic()) < began + seconds:

@@ -1,9 +1,9 @@
-/* Relay connects network namespaces, and holds every packet for a while.
+/* Relay connects network namespaces, and delays every packet.
  *
  *     relay HOLD_US NAMESPACE...
  *
- * Each namespace gets a device "lan0", and 10.77.0.N is the address of the N-th. One thread does all; a segment that the
- * kernel would have a network card split passes whole. Prints "ready" and ends with SIGTERM.
+ * Each namespace gets a device "lan0", and 10.77.0.N is the address of the N-th. It is single-threaded, and uses
+ * TCP segmentation offload to forward large segments unsplit. Prints "ready" and runs until SIGTERM.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -21,11 +21,11 @@
 #include <unistd.h>
 
 enum {
-    PACKETS_MAX = 8192, /* under way; a network card would drop more, too */
-    BEHIND = 10,        /* the header that comes before each packet when segments pass whole */
+    PACKETS_MAX = 8192, /* in flight; a network card would also drop packets beyond its queue */
+    BEHIND = 10,        /* size of the virtio-net header that precedes each packet */
     PACKET_BYTES = BEHIND + 65536,
     NAMESPACES_MAX = 16,
-    AT_ONCE = 64 /* packets of one namespace, before the others get their turn */
+    AT_ONCE = 64 /* packets read from one namespace before the others are served */
 };
 
 static struct packet {
@@ -33,7 +33,7 @@ static struct packet {
     char *data;
     int length, to;
 } under_way[PACKETS_MAX];
-static unsigned first, last; /* what is under way, in the order of its arrival */
+static unsigned first, last; /* ring buffer indexes of the packets in flight, in arrival order */
 static char *spare[PACKETS_MAX];
 static int spares;
 static int devices[NAMESPACES_MAX], count;
@@ -101,7 +101,7 @@ int main(int words, char **word) {
     }
     for (; spares < PACKETS_MAX; spares++)
         if (!(spare[spares] = malloc(PACKET_BYTES))) fail("memory");
-    struct sched_param first_of_all = {.sched_priority = 1}; /* else packets wait for the servers' work, too */
+    struct sched_param first_of_all = {.sched_priority = 1}; /* or the servers' CPU use would delay packets */
     if (sched_setscheduler(0, SCHED_FIFO, &first_of_all)) fail("priority");
     puts("ready");
     fflush(stdout);

@@ -1,6 +1,6 @@
-"""What a throughput run found: cells, the measurements of each, and the tables they end in.
+"""The results of a throughput run: its cells (load configurations), their measurements, and the tables.
 
-Aims are judged here, too, and printed alike by every program that has some.
+Performance targets ("aims") are also checked here, and printed the same way by every benchmark that has them.
 """
 
 from __future__ import annotations
@@ -23,34 +23,38 @@ TABLE_WIDTH = 240
 
 @dataclass(frozen=True)
 class Cell:
-    """One thing to measure. `placement`: clients are at the "leader" or "spread" over all nodes."""
+    """One load configuration. `placement` says whether clients are at the "leader" or "spread" over all
+    nodes.
+    """
 
     operation: str
     clients: int
     pipeline: int = 1
     placement: str = "leader"
     rate: int = 0
-    """This many operations come a second, at random; 0: a client sends the next when it has an answer."""
+    """Operations per second of an open-loop load with Poisson arrivals; 0 for a closed loop."""
 
     @property
     def label(self) -> str:
-        """The cell in the words of the table."""
+        """The cell's name in tables."""
         depth = f" x {self.pipeline}" if self.pipeline > 1 else ""
         load = f"{self.rate:,}/s" if self.rate else f"{self.clients}{depth}"
         return f"{self.operation} {load} {self.placement}"
 
     def at_leader(self) -> Cell:
-        """Return the same load on the leader: what one Redis is compared with, which has no followers."""
+        """Return this load with all clients at the leader, the form used for Redis, which has no
+        followers.
+        """
         return replace(self, placement="leader")
 
 
 @dataclass(frozen=True)
 class Measurement:
-    """One cell, once: what the clients saw, and what it cost the servers."""
+    """One run of one cell: what the clients saw, and what it cost the servers."""
 
     result: Result
     cpu_us: dict[str, float]
-    """Processor time of the servers, in microseconds per operation, by role; of several, the mean."""
+    """The servers' CPU time per operation in microseconds, by role and averaged within a role."""
 
 
 @dataclass
@@ -59,7 +63,7 @@ class Findings:
 
     measured: dict[str, dict[Cell, list[Measurement]]] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
-    """Sentences about cells that could not be measured or during which something happened."""
+    """Messages about cells that failed or were disturbed, for example by a leader change."""
 
     def add(self, system: str, cell: Cell, measurement: Measurement) -> None:
         """Keep a measurement."""
@@ -86,7 +90,7 @@ class Findings:
         )
 
     def spread(self, system: str, cell: Cell) -> float | None:
-        """Return how far runs lie apart: (greatest - smallest) / median of the rate."""
+        """Return the spread of the rate across runs: (max - min) / median."""
         rates = [run.result.rate for run in self.measured.get(system, {}).get(cell, [])]
         return (max(rates) - min(rates)) / statistics.median(rates) if len(rates) > 1 else None
 
@@ -101,7 +105,7 @@ class Findings:
 
 @dataclass(frozen=True)
 class Verdict:
-    """Something that was measured, beside what it should be."""
+    """A measured value, its target, and whether that was met."""
 
     what: str
     measured: str
@@ -111,15 +115,15 @@ class Verdict:
 
 @dataclass(frozen=True)
 class Aim:
-    """What a load should reach. None: that is not asked of it."""
+    """The targets for one load. None means that there is no such target."""
 
     times_etcd: float | None = None
-    """At least this many times the rate of etcd."""
+    """Minimum throughput, as a multiple of etcd's."""
     p99_etcd: float | None = None
-    """At most this share of etcd's p99."""
+    """Maximum p99, as a fraction of etcd's."""
     times_redis: float | None = None
     rate: float | None = None
-    """At least this many operations a second, whatever others do."""
+    """Minimum operations per second, regardless of the other systems."""
 
 
 AIMS = {
@@ -130,11 +134,11 @@ AIMS = {
     Cell("GET", 64): Aim(times_etcd=6),
     Cell("GET", 64, 16): Aim(rate=200_000),
 }
-"""By the cell at the leader; the same holds where clients are spread."""
+"""The targets, keyed by the cell with clients at the leader. They also apply when clients are spread."""
 
 
 def judge(findings: Findings, cells: Sequence[Cell]) -> Iterator[Verdict]:
-    """Compare the medians with the aims, as far as both sides were measured."""
+    """Compare the medians with the targets, where both systems were measured."""
     for cell in cells:
         aim, ours = AIMS.get(cell.at_leader()), findings.median(OURS, cell)
         if aim is None or ours is None:
@@ -216,7 +220,7 @@ def _latency(measurement: Measurement | None) -> str:
 
 
 def _cpu(measurement: Measurement | None) -> str:
-    """Write the processor time of an operation: on the leader, and on a follower if there is one."""
+    """Format the CPU time per operation on the leader and, if there is one, on a follower."""
     return " + ".join(f"{us:.1f}" for us in measurement.cpu_us.values()) if measurement else "-"
 
 

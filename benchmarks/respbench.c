@@ -2,16 +2,16 @@
  *
  *     respbench HOST PORT CLIENTS PIPELINE SECONDS RATE NUMBERS WORD ... [, WORD ...]
  *
- * Clients are closed loops: each sends PIPELINE commands and waits for all answers before it sends more. With
- * several commands, between commas, each client sends one after the other. For each command two numbers below
- * NUMBERS are drawn uniformly: {key} in a word stands for the twelve digits of one, and the words {number} and
- * {number+9} for the other. An error or a nil ends the program: everything that is asked for must exist.
+ * Clients are closed loops: each sends PIPELINE commands and waits for all replies before it sends more. With
+ * several comma-separated commands, each client cycles through them. For each command, two uniform random numbers
+ * below NUMBERS are chosen: {key} within an argument is replaced by the first, as twelve digits, and the arguments
+ * {number} and {number+9} use the second. An error or nil reply ends the program: everything read must exist.
  *
- * With a RATE that is not 0 so many requests a second come at random moments. Each goes to a client that has nothing to wait
- * for, and its time counts from the moment when it came, also when all clients were waiting.
+ * With a non-zero RATE the load is open-loop: that many requests a second arrive as a Poisson process. Each goes to an
+ * idle client, and its latency counts from its arrival, including any time spent waiting for a free client.
  *
- * It shares the processors with the servers that it measures, so it does as little as can be: one system call
- * to send, one to receive, and one to hear of all clients whose answers have come.
+ * It shares the CPUs with the servers that it measures, so it does as little as possible: one system call to send,
+ * one to receive, and one epoll call for all clients whose replies have arrived.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -31,7 +31,7 @@
 enum { KEY_DIGITS = 12, NUMBER_BYTES = 20, LINE_BYTES = 256, EVENTS_MAX = 1024, STEPS = 1000,
        WAIT_MS = 1000 };
 
-/* A part of a command: bytes, then what is drawn if `form` says so. */
+/* A part of a command template: literal bytes, followed by the random value that `form` names. */
 struct piece {
     char *bytes;
     size_t length;
@@ -46,9 +46,9 @@ struct command {
 struct client {
     int descriptor, next; /* which command comes next */
     char *request;
-    char line[LINE_BYTES]; /* the beginning of a line of an answer */
+    char line[LINE_BYTES]; /* the start of the reply line being read */
     size_t line_length, skipped; /* bytes of a string that are still to come */
-    long expected; /* answers and their parts that are still to come */
+    long expected; /* replies and array elements still to come */
     double sent_ms;
 };
 
@@ -121,7 +121,7 @@ static void ask(struct client *client) {
         fail("could not send: %s", strerror(errno));
 }
 
-/* Take a whole line of an answer. */
+/* Process one complete line of a reply. */
 static void take_line(struct client *client) {
     client->line[client->line_length] = 0;
     client->line_length = 0;
@@ -133,7 +133,7 @@ static void take_line(struct client *client) {
     client->expected--;
 }
 
-/* Take what has come; true when it was the last of the answers. */
+/* Read from the socket, and return true if all replies have now arrived. */
 static int answered(struct client *client) {
     static char buffer[1 << 18];
     ssize_t length = recv(client->descriptor, buffer, sizeof buffer, 0);
@@ -157,7 +157,7 @@ static int answered(struct client *client) {
     return !client->expected && !client->skipped;
 }
 
-/* Return how long it takes until the next request comes, in a Poisson process. */
+/* Return the time until the next arrival of a Poisson process. */
 static double draw_pause_ms(double rate) {
     draw();
     return -log(((double)(work.random >> 11) + 1) / 9007199254740993.0) / rate * 1e3;
@@ -182,7 +182,7 @@ static int connect_to(const char *host, int port) {
     return descriptor;
 }
 
-/* Add bytes to the last piece of a command; when something is drawn behind them, another piece follows. */
+/* Append bytes to the last piece of a command. If a random value follows them, start a new piece. */
 static void add(struct command *command, int form, const char *format, ...) {
     struct piece *piece = command->pieces + command->count - 1;
     va_list arguments;
@@ -211,7 +211,7 @@ static void add_word(struct command *command, const char *word) {
     }
 }
 
-/* Read the commands, and return how long one may be at most. */
+/* Parse the command templates, and return the maximum length of an encoded command. */
 static size_t read_commands(char **words, int count) {
     size_t longest = 0;
     work.commands = calloc((size_t)count, sizeof *work.commands);
@@ -243,12 +243,12 @@ static void print_report(double seconds) {
     printf("\"p50_ms\": %f, \"p95_ms\": %f, \"p99_ms\": %f, \"p999_ms\": %f, \"max_ms\": %f, \"steps\": [",
            ms[last / 2], ms[(size_t)((double)last * 0.95)], ms[(size_t)((double)last * 0.99)],
            ms[(size_t)((double)last * 0.999)], ms[last]);
-    for (size_t i = 0; i <= STEPS; i++) /* how many operations took at most so long */
+    for (size_t i = 0; i <= STEPS; i++) /* the cumulative latency distribution */
         printf("%s[%f, %zu]", i ? ", " : "", ms[last * i / STEPS], (last * i / STEPS + 1) * work.pipeline);
     printf("]}\n");
 }
 
-/* Wait for answers, for `pause_ms` at most, and return how many clients have theirs: the first of `done`. */
+/* Wait up to `pause_ms` for replies. Store the clients that have all theirs in `done`, and return their count. */
 static int collect(int epoll, struct client **done, double pause_ms) {
     struct epoll_event events[EVENTS_MAX];
     struct timespec pause = {(time_t)(pause_ms / 1e3), (long)(fmod(pause_ms, 1e3) * 1e6)};

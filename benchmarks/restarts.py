@@ -2,12 +2,12 @@
 
     python benchmarks/restarts.py --rounds 5
 
-A rolling restart is what an upgrade does: one node after the other gets SIGTERM, leaves, is started again
-and catches up, the leader among them. Meanwhile Clerks that know all nodes append unique tokens to their
-own keys as fast as they go and read them back now and then; so do plain clients, each with one connection
-to a node that stays. None may see an error. At the end all keys are read from every node, and every
-acknowledged append must be there exactly once, in order. The exit status is 1 when a client saw an error or
-anything was lost, doubled or read wrongly.
+A rolling restart is what an upgrade does: one node after the other gets SIGTERM, exits, is started again and
+catches up, the leader among them. Meanwhile Clerks that know all nodes append unique tokens to their own keys
+in a closed loop and read them back now and then; so do plain clients, each with one connection to a node that
+stays. None may see an error. At the end all keys are read from every node, and every acknowledged append must
+be there exactly once, in order. The exit status is 1 when a client saw an error or anything was lost,
+duplicated or read wrongly.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from harness import Machine, raft_fact, resp_call, run_main, wait_for
 from systems import Ours
 
 CLERK_SECONDS = 30.0
-"""A call of a Clerk that takes longer is an error."""
+"""The Clerks' timeout. A call that takes longer counts as an error."""
 AROUND_SECONDS = 0.5
 """Load before a node gets its signal and after it has caught up."""
 CATCH_UP_SECONDS = 60.0
@@ -52,7 +52,7 @@ class ClerkClient:
         """When operations succeeded, by the monotonic clock."""
         self.errors: Counter[str] = Counter()
         self.wrong: list[str] = []
-        """Answers that contradict what was acknowledged before."""
+        """Descriptions of replies that contradict earlier acknowledgements."""
 
     async def run(self, stop: asyncio.Event) -> None:
         """Work until told to stop."""
@@ -74,7 +74,7 @@ class ClerkClient:
                 self.wrong.append(f"GET {key}: {verdict}")
             return
         token = b"%d;" % number
-        self.ledger.open.add(token)  # it stays there when the call raises
+        self.ledger.open.add(token)  # the outcome stays unknown if the call raises
         length = await clerk.append(key, token)
         self.ledger.open.discard(token)
         self.ledger.acknowledge(token)
@@ -88,11 +88,11 @@ class Restart:
 
     node: int
     led: bool
-    """Whether it led when it got its signal."""
+    """Whether the node was the leader when it got SIGTERM."""
     leave_ms: float
-    """From SIGTERM until the process had ended."""
+    """Time from SIGTERM until the process exited."""
     back_ms: float
-    """From there until it had applied all that was committed."""
+    """Time from the exit until the restarted node had applied all committed entries."""
     gap_ms: float
     """Longest time in which no client at all had a success."""
     clerk_gap_ms: float
@@ -103,7 +103,7 @@ class Restart:
 
 
 class Rolling:
-    """The cluster, and the books of all its clients."""
+    """Runs rolling restarts of a cluster, and keeps the ledgers of all its clients."""
 
     def __init__(self, ours: Ours, options: argparse.Namespace) -> None:
         self.ours = ours
@@ -197,7 +197,7 @@ class Rolling:
         )
 
     def final_reading(self) -> Verdict:
-        """Read every key from every node and judge it."""
+        """Read every key from every node and check it against its ledger."""
         total = Verdict()
         for address in self.cluster.servers:
             for ledger in self.books:

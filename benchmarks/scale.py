@@ -1,20 +1,20 @@
-"""What becomes of the speed with Clerks, large values, more nodes, idle connections, and many keys.
+"""How throughput scales with Clerks, large values, more nodes, idle connections and many keys.
 
     python benchmarks/scale.py --runs 3 --seconds 3
     python benchmarks/scale.py --only keys --keys 1000000
 
-Five parts; `--only` chooses. What is compared is measured in turns, on clusters of which one is awake at a
-time, and numbers are medians over the runs.
+Clusters that are compared are measured alternately, while the others are paused. Results are medians over the
+runs. `--only` selects among five parts:
 
-clerk   64 puts at a time by asyncio Clerks in one process: one Clerk for all, and one for each
-values  SET of 256 bytes, 4 KiB and 64 KiB
-nodes   SET and GET in clusters of 1, 3, 5 and 7 nodes
-idle    SET and GET while 1,000 and 10,000 other connections say nothing, and what memory each of those takes
-keys    SET and GET of random keys among 10 million, beside 10,000, and the memory of the nodes, once
-        they have merged what was written
+* clerk: 64 concurrent puts by asyncio Clerks in one process, with one shared Clerk and with one each.
+* values: SET of 256 bytes, 4 KiB and 64 KiB.
+* nodes: SET and GET in clusters of 1, 3, 5 and 7 nodes.
+* idle: SET and GET beside 1,000 and 10,000 idle connections, and the memory per idle connection.
+* keys: SET and GET of random keys among 10 million and among 10,000, and the nodes' memory, after compaction
+  has finished.
 
-A missed speed is printed: it may be the machine's fault. The exit status is 1 when something failed, and when
-memory has left its bound.
+A missed throughput target is only printed, because the machine may be the cause. The exit status is 1 if
+something failed or memory exceeded its bound.
 """
 
 from __future__ import annotations
@@ -48,28 +48,28 @@ from systems import Ours
 MIB = 1024 * 1024
 CLIENTS = 64
 PATIENCE_SECONDS = 60.0
-"""How long one measurement may take beyond what it was meant to."""
+"""How long a measurement may overrun its duration."""
 
 CLERK_RATE_AIM = 20_000
 VALUES = {256: 10_000, 4096: 10_000, 65536: 1_000}
-"""How many keys there are, by the bytes of a value."""
+"""The number of keys for each value size."""
 NODES = (1, 3, 5, 7)
 CLIFF = 0.8
-"""Operations a second times nodes may not fall below this share of a smaller cluster's: each node is work."""
+"""Throughput times node count must be at least this fraction of the next smaller cluster's."""
 IDLE = (0, 1_000, 10_000)
 IDLE_RATE_AIM = 0.85
 IDLE_BYTES_MAX = 20_000
 MANY_KEYS = 10_000_000
 KEYS_RATE_AIM = 0.7
 CACHE_MIB = 4096
-"""Setting of the nodes for many keys: enough to have all of them in memory."""
+"""The nodes' cache size for the part with many keys: enough to hold them all."""
 BESIDE_CACHE_MIB_MAX = 256
-"""Resident memory of a node beyond that, whatever is stored."""
+"""The resident memory that a node may use in addition to its cache, regardless of the data size."""
 
 
 @dataclass(frozen=True)
 class Sample:
-    """One load, once: what the clients saw, and the leader's processor time for an operation."""
+    """One run of one load: what the clients saw, and the leader's CPU time per operation."""
 
     result: Result
     leader_us: float
@@ -81,7 +81,7 @@ class Found:
 
     verdicts: list[Verdict]
     figures: dict[str, Any]
-    """For the JSON."""
+    """The raw results, for the JSON output."""
     failures: list[str]
 
 
@@ -95,7 +95,7 @@ class Load:
         self.samples: list[Sample] = []
 
     def run(self, seconds: float) -> Sample:
-        """Load the leader for about so long."""
+        """Load the leader for about `seconds`."""
         leader = self.ours.leader()
         node = self.ours.cluster.nodes[leader]
         assert node.pid is not None
@@ -112,7 +112,7 @@ class Load:
         return statistics.median(s.result.rate for s in self.samples)
 
     def cells(self) -> list[str]:
-        """Return rate, p99 and processor time, for a table."""
+        """Return the rate, p99 and CPU time as table cells."""
         p99 = statistics.median(s.result.p99 for s in self.samples)
         cost = statistics.median(s.leader_us for s in self.samples)
         return [f"{self.rate:,.0f}", f"{p99:.2f}", f"{cost:.1f}"]
@@ -133,7 +133,7 @@ def headings(*operations: str) -> list[str]:
 
 
 def at_least(what: str, measured: float, aim: float, unit: str) -> Verdict:
-    """Judge something that should be great."""
+    """Check a measured value against its minimum."""
     digits = 0 if aim >= 100 else 2
     return Verdict(what, f"{measured:,.{digits}f} {unit}", f">= {aim:,.{digits}f}", measured >= aim)
 
@@ -143,21 +143,21 @@ def at_least(what: str, measured: float, aim: float, unit: str) -> Verdict:
 
 @dataclass(frozen=True)
 class Puts:
-    """What Clerks did in one process."""
+    """The result of one run of puts by Clerks in one process."""
 
     rate: float
     p50: float
     p99: float
-    """Milliseconds."""
+    """Latency in milliseconds, like `p50`."""
     client_us: float
-    """Processor time of the clients' process for a put: with a core of its own it could put no faster."""
+    """CPU time of the client process per put, which limits its rate even on a core of its own."""
     leader_us: float
 
 
 async def put(servers: Sequence[str], clerks: int, seconds: float) -> tuple[float, list[float]]:
-    """Keep 64 puts under way, shared out over some Clerks; returns the seconds taken and every latency."""
+    """Keep 64 puts in flight, spread over `clerks` Clerks. Return the elapsed seconds and all latencies."""
     value = b"x" * VALUE_BYTES
-    # Drawn before: the time is to be the Clerk's.
+    # Keys are generated in advance, so that only the Clerk's time is measured.
     keys = cycle(random.Random(clerks).choices([f"key:{i:012d}" for i in range(KEYS)], k=KEYS))
     latencies: list[float] = []
 
@@ -259,7 +259,7 @@ def part_nodes(directory: Path, options: argparse.Namespace) -> Found:
 
 
 def take_turns(loads: Mapping[str, Sequence[Load]], options: argparse.Namespace) -> None:
-    """Measure every load of sleeping clusters, one cluster awake at a time."""
+    """Measure every load, resuming one paused cluster at a time."""
     for _ in range(options.runs):
         for name, some in loads.items():
             some[0].ours.wake()
@@ -282,10 +282,10 @@ def figures_of(loads: Mapping[str, Sequence[Load]]) -> dict[str, Any]:
 
 
 def part_idle(directory: Path, options: argparse.Namespace) -> Found:
-    """Compare the same load with and without connections that say nothing."""
+    """Compare the same load with and without idle connections."""
     settings = {"max-clients": max(IDLE) + 2_000}
     with Ours(directory, settings=settings) as ours:
-        # Before there was any load: what a log and a state take would count as connections.
+        # Measure memory before any load, or the growth of log and state would be attributed to connections.
         memory = {idle: memory_of_each(ours, idle) for idle in IDLE if idle}
         fill(ours.leader_address())
         loads = {f"{idle:,} idle": [Load(ours, "SET"), Load(ours, "GET")] for idle in IDLE}
@@ -315,7 +315,7 @@ def part_idle(directory: Path, options: argparse.Namespace) -> Found:
 
 @contextmanager
 def connected(ours: Ours, idle: int) -> Iterator[None]:
-    """Keep this many silent connections to the leader for as long as the block lasts."""
+    """Hold `idle` idle connections to the leader during the block."""
     with idle_clients(ours.leader_address(), idle):
         wait_connections(ours, idle, idle + CLIENTS)
         yield
@@ -323,7 +323,7 @@ def connected(ours: Ours, idle: int) -> Iterator[None]:
 
 
 def memory_of_each(ours: Ours, idle: int) -> float:
-    """Return how much resident memory of the leader each of this many silent connections takes."""
+    """Return the leader's resident memory per idle connection, with `idle` of them open."""
     (leader,) = ours.pids()["leader"]
     before = resident(leader)
     with connected(ours, idle):
@@ -331,7 +331,7 @@ def memory_of_each(ours: Ours, idle: int) -> float:
 
 
 def wait_connections(ours: Ours, least: int, most: int) -> None:
-    """Wait until the leader has this many clients: it takes a moment to notice who has come and gone."""
+    """Wait until the leader reports between `least` and `most` connected clients."""
 
     def right() -> bool:
         told = resp_call(ours.leader_address(), "INFO", "clients", seconds=10.0)
@@ -413,7 +413,7 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run the parts; the exit status is 1 when something failed or memory has left its bound."""
+    """Run the selected parts. The exit status is 1 if something failed or memory exceeded its bound."""
     options = parse_options()
     document: dict[str, Any] = {}
     verdicts: list[Verdict] = []

@@ -1,11 +1,10 @@
-"""What a script costs beside a SET: scripts that Python libraries run all the time, and a long loop.
+"""What a script costs relative to a SET: scripts that Python libraries run all the time, and a long loop.
 
     python benchmarks/scripts.py --runs 9 --seconds 1
 
-Each script is measured right after SETs, in short turns, and the ratio of each pair is taken, because a
-machine differs from minute to minute; the median of the ratios is the result. Every node runs every script,
-so look at the processor time of all nodes, too. In between a million additions in one script, beside the same
-in Redis.
+A machine's speed varies from minute to minute, so each script is measured in short runs right after SETs, and
+the result is the median ratio of these pairs. Every node runs every script, so the CPU time of all nodes is
+reported too. A script with a million additions is also timed, on BalsaDB and on Redis.
 """
 
 from __future__ import annotations
@@ -27,9 +26,11 @@ from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis
 
 RATIO_MIN = 0.6
-"""Of SET's rate, which each script should reach."""
+"""The target: each script's rate as a fraction of SET's."""
 LOCKS_A_SECOND = 100_000
-"""So many that nearly all which are released are held. The others cost less."""
+"""The number of lock keys: enough that nearly every release finds its lock held, which is the
+costlier case.
+"""
 TOKEN = "x" * 32
 ADDITIONS = "local sum = 0 for i = 1, 1000000 do sum = sum + i end return sum"
 SUM = 500_000_500_000
@@ -85,14 +86,14 @@ class Load:
     name: str
     script: str
     command: tuple[str, ...]
-    """As `respbench.c` takes it."""
+    """The command template, in the format of `respbench.c`."""
     value: str = ""
-    """What the keys hold before; empty: there are none."""
+    """The initial value of the keys; empty if no keys are created."""
     keys: int = KEYS
 
 
 def by_digest(script: str, *arguments: str) -> tuple[str, ...]:
-    """Return a script's EVALSHA."""
+    """Return the EVALSHA command that runs a script."""
     return "EVALSHA", sha1(script.encode()).hexdigest(), "1", KEY, *arguments
 
 
@@ -107,13 +108,13 @@ LOADS = (
 
 @dataclass(frozen=True)
 class Pair:
-    """SETs and a script, one after the other."""
+    """A run of SETs and the run of a script that followed it."""
 
     name: str
     sets: Result
     scripts: Result
     set_cpu_us: float
-    """Processor time of all nodes for one."""
+    """CPU time of all nodes per SET."""
     script_cpu_us: float
 
     @property
@@ -135,7 +136,7 @@ def measure(ours: Ours, load: Load, clients: int, seconds: float) -> Pair:
             resp_call(address, "SCRIPT", "LOAD", load.script)
             if load.value:
                 fill(address, range(load.keys), load.value)
-        ours.rest()  # or the load would pay for the checkpoint of what was removed or filled in
+        ours.rest()  # keeps the checkpoint of the setup out of the measurement
         before = sum(map(cpu_seconds, pids))
         results.append(load_resp([address], command, clients, 1, seconds, load.keys))
         costs.append((sum(map(cpu_seconds, pids)) - before) / results[-1].operations * 1e6)
@@ -159,7 +160,7 @@ def medians(rows: Sequence[tuple[float, float]]) -> list[float]:
 
 
 def print_pairs(pairs: Sequence[Pair]) -> None:
-    """Print the medians for each script, and whether it is quick enough."""
+    """Print the medians for each script, and whether it meets the target."""
     rows, verdicts = [], []
     for name in dict.fromkeys(pair.name for pair in pairs):
         some = [pair for pair in pairs if pair.name == name]

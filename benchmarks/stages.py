@@ -1,8 +1,8 @@
-"""What a server was doing when it was looked at: stacks of a sampling profiler, folded into stages.
+"""Attributes the stack samples of a profiler to the stages of request processing.
 
-A stack belongs to the stage of its innermost frame that the table knows, so that what `apply` calls is
-counted as apply, whichever node wrote it. Only the thread of the event loop is folded: what the others cost
-is known from the kernel, and they are few enough to be told apart by their names.
+A stack belongs to the stage of its innermost frame that is listed in the table, so unlisted helpers count
+towards their caller. Only the event loop's thread is analysed. The kernel's counters give the cost of the
+other threads, which are few enough to tell apart by name.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ STAGES = (
     OTHER,
 )
 
-# By file, or by file and function where a file takes part in several; the more precise one wins.
+# Stages by file, or by file and function if a file serves several. The most specific entry wins.
 _TABLE = {
     "resp/parser.py": PARSE,
     "resp/inline.py": PARSE,
@@ -91,7 +91,9 @@ _MAIN = "MainThread"
 
 
 def check_table() -> None:
-    """Raise when the table names a file that is no more: its time would silently count as another stage."""
+    """Raise if the table names a file that no longer exists: its time would silently count as
+    another stage.
+    """
     root = Path(balsadb.__file__).parent
     gone = {name.partition(":")[0] for name in _TABLE if not (root / name.partition(":")[0]).exists()}
     if gone:
@@ -104,16 +106,16 @@ class Folded:
 
     samples: Counter[str] = field(default_factory=Counter)
     in_kernel: Counter[str] = field(default_factory=Counter)
-    """Of these, those that were in a system call."""
+    """The samples that were in a system call, by stage."""
     waiting: int = 0
-    """Samples in a wait for events or for the interpreter's lock, which cost hardly any processor time."""
+    """Samples spent waiting for events or for the GIL, which costs hardly any CPU time."""
 
     def cost(self, stage: str, user: float, kernel: float) -> tuple[float, float]:
-        """Split the time of the thread: return what a stage costs, and what of it are system calls.
+        """Apportion the thread's CPU time: return a stage's total cost, and the part spent in system calls.
 
-        Samples inside and outside of the kernel are shared out by themselves. A thread that has to wait for
-        a processor does so at the end of a system call that has waked a thread, and the profiler cannot tell
-        that from work; so, where processors are scarce, it sees far too much of system calls.
+        User time and kernel time are apportioned separately. A thread is typically preempted at the end of a
+        system call that woke another thread, and the profiler can't tell that wait from work. So when CPUs
+        are scarce, it greatly overcounts system calls.
         """
         outside = self.samples.total() - self.in_kernel.total()
         in_kernel = kernel * self.in_kernel[stage] / max(1, self.in_kernel.total())

@@ -1,7 +1,6 @@
-"""How long each step of a checkpoint takes by itself, without a cluster: what the event loop stands still
-for.
+"""Times each step of a checkpoint in isolation, without a cluster, to show how long it blocks the event loop.
 
-A step is timed by the processor time of its thread, so that other work on the machine does not count.
+Steps are timed in thread CPU time, so other work on the machine does not count.
 """
 
 from __future__ import annotations
@@ -29,21 +28,21 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True)
 class Step:
-    """All of one kind."""
+    """The timings of one kind of step."""
 
     name: str
     thread: str
-    """Where a server does it."""
+    """The thread on which a server runs this step: "loop" or "worker"."""
     times_ms: list[float]
 
     @property
     def longest_ms(self) -> float:
-        """The longest one."""
+        """The longest duration."""
         return max(self.times_ms)
 
     @property
     def median_ms(self) -> float:
-        """The median."""
+        """The median duration."""
         return statistics.median(self.times_ms)
 
 
@@ -67,7 +66,7 @@ class _Cutter:
         )
 
     def checkpoint(self) -> None:
-        """Make a checkpoint and bring it to the disk."""
+        """Take a checkpoint and write it to disk."""
         bookkeeping = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
         checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
         while keys := self.store.uncounted(checkpoint):
@@ -91,7 +90,9 @@ class _Cutter:
 
 
 def measure_steps(directory: Path, keys: int) -> list[Step]:
-    """Write `keys` keys, then overwrite random ones for some checkpoints; returns the steps of these."""
+    """Write `keys` keys, then overwrite random ones for several checkpoints, and return their step
+    timings.
+    """
     directory.mkdir(parents=True)
     collect_in_small_steps(fully=False)
     state = StateStore(str(directory / "state"))

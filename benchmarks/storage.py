@@ -1,19 +1,18 @@
-"""What the state on disk costs: does anything grow, how fast is a restart, does a checkpoint or a transfer
-disturb.
+"""What on-disk state costs: growth, restart time, and the effect of checkpoints and snapshots on clients.
 
     python benchmarks/storage.py --keys 1000000 --seconds 60
 
-Four parts, each on a cluster of three with 256-byte values; `--only` chooses.
+`--only` selects among four parts, each on three nodes with 256-byte values:
 
-footprint  one key, and then many keys, are overwritten without end: log, state and resident memory must stay
-           as they are, and the log within 2 x snapshot-log-bytes + one segment on every node
-restart    all nodes with all keys get SIGKILL; how long after its start does each answer a write and a read
-transfer   a follower's state is wiped, and its log too old; it comes back while 64 clients write
-checkpoints
-           SET of 64 clients to many keys on a cluster with checkpoints and on one without, in turns; and how
-           long each step of a checkpoint takes by itself
+* footprint: one key, and then many, are overwritten continuously. Log, state and resident memory must not
+  grow, and the log must stay within 2 x snapshot-log-bytes + one segment on every node.
+* restart: all nodes get SIGKILL. Measures the time from each one's start to its first write and read.
+* transfer: a follower loses its state and falls behind the compacted log. It receives a snapshot while 64
+  clients write.
+* checkpoints: 64 clients SET many keys, alternately on clusters with and without checkpoints. Each step of a
+  checkpoint is also timed in isolation.
 
-The exit status is 1 when the log outgrew its bound.
+The exit status is 1 if the log outgrew its bound.
 """
 
 from __future__ import annotations
@@ -53,20 +52,22 @@ STEP_MS_AIM = 5.0
 
 CLIENTS = 64
 PIPELINE = 16
-"""Commands that each has in flight where much is to be written."""
+"""The pipeline depth for bulk writes."""
 SPELL_SECONDS = 2.0
-"""Length of one run of the load generator while a state is transferred."""
+"""Length of one run of the load generator during a snapshot transfer."""
 WARM_SECONDS = 1.0
-"""Writes before a measured spell."""
+"""Warm-up time before each measured run."""
 CALM_SECONDS = 12.0
-"""The same before the first one, while most keys are new. They aren't for long in a node that serves."""
+"""Warm-up time before the first run. It skips the phase in which most keys are new, which is brief in
+production.
+"""
 
 _INSTALLED = re.compile(r"event=state-installed index=(\d+) term=\d+ bytes=(\d+)")
 
 
 @dataclass(frozen=True)
 class Overwriting:
-    """Keys that were overwritten for some time."""
+    """The result of overwriting keys for some time."""
 
     name: str
     writes: int
@@ -76,23 +77,23 @@ class Overwriting:
 
 @dataclass(frozen=True)
 class Restart:
-    """All nodes killed and started. Seconds by node, from its start."""
+    """The result of killing and restarting all nodes. Times are in seconds from the start, by node."""
 
     entries: int
-    """Entries that had to be applied again on the node with the most of them."""
+    """The largest number of log entries that a node had to replay."""
     first_write: dict[int, float]
     first_read: dict[int, float]
 
 
 @dataclass(frozen=True)
 class Transfer:
-    """A follower that needed the state."""
+    """The result of a snapshot transfer to a follower."""
 
     ready_seconds: float
-    """From the start of its process until it had applied what was committed at that moment."""
+    """Time from the follower's start until it had caught up with the commit index."""
     bytes: int
     transfer_seconds: float
-    """From the first received byte until the state was installed."""
+    """Time from the first received byte until the snapshot was installed."""
     during: list[Result]
     afterwards: list[Result]
 
@@ -101,7 +102,7 @@ class Transfer:
 
 
 def overwrite(ours: Ours, name: str, keys: int, seconds: float) -> Overwriting:
-    """Overwrite keys for some time and watch what it takes."""
+    """Overwrite keys for some time, and sample disk and memory usage."""
     with watching(ours.cluster) as footprint:
         result = _load(ours, seconds, keys, PIPELINE)
     say(f"{name}: {result.operations:,} writes, log at most {_mib(footprint.log_max)} MiB")
@@ -144,7 +145,9 @@ def _first_answers(node: LocalNode, began: float, writes: dict[int, float], read
 
 
 def transfer(ours: Ours, keys: int) -> Transfer:
-    """Wipe a follower's state, let it miss what is compacted, start it under load, and watch it come back."""
+    """Wipe a follower's state, compact the log past its position, restart it under load, and time its
+    recovery.
+    """
     cluster, leader = ours.cluster, ours.leader_address()
     node = next(n for n in cluster.nodes.values() if n.client_address != leader)
     missed = raft_fact(node.client_address, "raft_last_index")
@@ -176,7 +179,7 @@ def transfer(ours: Ours, keys: int) -> Transfer:
 
 
 def _watch_return(node: LocalNode, leader: str, moments: dict[str, float]) -> None:
-    """Note when the first byte of a state comes, when it is installed, and when the node is level."""
+    """Record when a snapshot's first byte arrives, when it is installed, and when the node has caught up."""
     incoming = node.data_dir / "group-0" / "incoming"
 
     def await_(what: str, condition: Callable[[], bool]) -> None:
@@ -196,23 +199,22 @@ def _watch_return(node: LocalNode, leader: str, moments: dict[str, float]) -> No
 
 @dataclass(frozen=True)
 class Pair:
-    """The same load beside each other in time, with and without checkpoints."""
+    """Two consecutive runs of the same load, with and without checkpoints."""
 
     with_checkpoints: Result
     without: Result
 
     @property
     def ratio(self) -> float:
-        """How many times as long the slowest hundredth took with checkpoints."""
+        """The p99 with checkpoints, divided by the p99 without."""
         return self.with_checkpoints.p99 / self.without.p99
 
 
 def compare(directory: Path, keys: int, pairs: int, seconds: float, log: str) -> list[Pair]:
-    """Load a cluster that makes checkpoints and one that makes none, in turns; one sleeps while the other is
-    awake.
+    """Alternately load a cluster with checkpoints and one without, while the other is paused.
 
-    In short turns, since a rented machine may become twice as fast or slow within a minute. What a cluster is
-    about when it falls asleep it goes on with when it wakes, so all of a checkpoint's work is measured.
+    The runs are short because a cloud machine's speed can change twofold within a minute. A paused cluster
+    resumes its work where it stopped, so all of a checkpoint's work is measured.
     """
     settings = {"snapshot-log-bytes": log}
     with (
@@ -267,7 +269,7 @@ def _verdict(good: bool) -> str:
 
 
 def print_footprint(found: Sequence[Overwriting]) -> bool:
-    """Print what overwriting took; True when the log kept its bound."""
+    """Print the disk and memory usage, and return whether the log stayed within its bound."""
     rows = []
     for case in found:
         for node, samples in sorted(case.footprint.samples.items()):
@@ -295,7 +297,7 @@ def print_footprint(found: Sequence[Overwriting]) -> bool:
 
 
 def print_restart(found: Restart, footprint: str) -> None:
-    """Print how long each node was away."""
+    """Print how long each node took to serve again."""
     rows = [
         [f"node {node}", f"{found.first_write[node]:.2f}", f"{seconds:.2f}"]
         for node, seconds in found.first_read.items()
@@ -309,7 +311,7 @@ def print_restart(found: Restart, footprint: str) -> None:
 
 
 def print_transfer(found: Transfer) -> None:
-    """Print how a follower came back, and what the clients saw of it."""
+    """Print the duration of the snapshot transfer, and the clients' latencies during and after it."""
     rows = [_row(name, results) for name, results in _spells(found)]
     print_rows(f"SET, {CLIENTS} clients, while a follower", _COLUMNS, rows)
     print(
@@ -338,7 +340,7 @@ def _row(name: str, results: Sequence[Result]) -> list[str]:
 
 
 def print_comparison(pairs: Sequence[Pair]) -> None:
-    """Print both sides, and how they compare."""
+    """Print the results with and without checkpoints, and the ratio of their p99."""
     rows = [
         _row("without checkpoints", [pair.without for pair in pairs]),
         _row("with checkpoints", [pair.with_checkpoints for pair in pairs]),

@@ -1,7 +1,7 @@
 """The systems that are compared: our cluster, an etcd cluster, and one Redis that syncs every write.
 
-Each can be put to sleep, so that it costs the others nothing while they are measured, and waked again, which
-returns only when it serves as before: a cluster that slept may first have to find a leader.
+Each can be paused (`sleep`) so that it uses no CPU while another is measured. `wake` resumes it and returns
+only when it serves again, because a cluster may first have to elect a leader.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from lan import Lan, LanCluster
 
 START_SECONDS = 60.0
 SETTLED_SECONDS = 0.5
-"""A leader is believed to stay when it has led for this long after all nodes waked."""
+"""A leader counts as stable once it has led for this long after all nodes were resumed."""
 REST_SECONDS = 3.0
 REST_SHARE_MAX = 0.15
-"""Nodes rest when all together take less than this share of a processor for so long."""
+"""The nodes count as idle when together they use less than this share of a CPU for REST_SECONDS."""
 REST_SECONDS_MAX = 300.0
 
 
@@ -36,7 +36,7 @@ class System(ABC):
     name: str
     version: str
     durability: str
-    """What has happened to the disk when a write is acknowledged."""
+    """The system's durability guarantee for an acknowledged write."""
 
     @abstractmethod
     def start(self) -> None:
@@ -48,11 +48,11 @@ class System(ABC):
 
     @abstractmethod
     def sleep(self) -> None:
-        """Stop every process in its tracks."""
+        """Pause every process with SIGSTOP."""
 
     @abstractmethod
     def wake(self) -> None:
-        """Let them go on, and wait until they serve."""
+        """Resume every process, and wait until the system serves."""
 
     @abstractmethod
     def pids(self) -> dict[str, list[int]]:
@@ -122,11 +122,11 @@ class Ours(System):
         return self.cluster.wait_leader(START_SECONDS)
 
     def leader_address(self) -> str:
-        """Where the leader serves clients."""
+        """Return the leader's client address."""
         return self.cluster.nodes[self.leader()].client_address
 
     def rest(self) -> None:
-        """Wait until the nodes have nothing left to do: after many writes they merge files for a while."""
+        """Wait until the nodes are idle. After many writes, RocksDB compaction continues for a while."""
 
         def resting() -> bool:
             pids = [pid for some in self.pids().values() for pid in some]
@@ -229,7 +229,7 @@ class Etcd(System):
 
 
 def _status(endpoint: str) -> dict[str, str] | None:
-    """Ask a member of etcd, through its JSON gateway, who it is and who leads ("0": none does)."""
+    """Return an etcd member's id and that of its leader ("0" if none), or None if it does not answer."""
     request = urllib.request.Request(f"http://{endpoint}/v3/maintenance/status", b"{}")
     try:
         with urllib.request.urlopen(request, timeout=1.0) as response:
@@ -240,7 +240,7 @@ def _status(endpoint: str) -> dict[str, str] | None:
 
 
 class Redis(System):
-    """One Redis that syncs its file before it acknowledges: no replication, the speed of one disk."""
+    """A single Redis server with `appendfsync always`, and no replication."""
 
     name = "Redis"
     durability = "fsync has returned on the one server (appendfsync always)"
@@ -255,7 +255,7 @@ class Redis(System):
         command = [*before, program, "--port", str(port), "--bind", host, "--protected-mode", "no"]
         command += ["--dir", str(directory)]
         command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-        # A rewrite of the file in the middle of a cell would be measured as if writes cost it.
+        # An AOF rewrite during a measurement would be counted as the cost of the writes.
         command += ["--auto-aof-rewrite-percentage", "0"]
         self.server = Server("redis-server", command, directory)
 

@@ -1,4 +1,4 @@
-"""How many operations a second, beside etcd and beside one Redis that syncs every write, in one run.
+"""Throughput and latency, compared in one run with etcd and with one Redis that syncs every write.
 
     python benchmarks/throughput.py --runs 3 --seconds 4 --json result.json
 
@@ -32,12 +32,12 @@ from systems import Etcd, Ours, Redis, System
 CLIENTS = (1, 64, 256)
 PIPELINED_CLIENTS, PIPELINE = 64, 16
 RATED_CLIENTS = 64
-"""Connections over which commands go that come at a rate."""
+"""The number of connections for open-loop (fixed-rate) loads."""
 OPERATIONS = ("SET", "GET")
 
 
 class Bench:
-    """One system with the way to load it. `measure` takes a cell and returns what it saw."""
+    """A system under test and its load generator. `measure` runs one cell."""
 
     def __init__(self, system: System, seconds: float) -> None:
         self.system = system
@@ -56,7 +56,7 @@ class Bench:
         raise NotImplementedError
 
     def measure(self, cell: Cell) -> tuple[Measurement, bool]:
-        """Measure a cell; also tells whether the same processes led before and after."""
+        """Measure a cell. Also return whether the leader was the same before and after."""
         before = self.system.pids()
         used = {pid: cpu_seconds(pid) for pids in before.values() for pid in pids}
         result = self.load(cell)
@@ -115,8 +115,9 @@ class EtcdClusterBench(Bench):
     """The etcd cluster, whose clients are at the leader or spread, too. Its protocol does not pipeline."""
 
     SPREAD = ("-pin", "-conns", "9")
-    """Connections that stay at one member each, three at each, in one process. Of what we tried this was the
-    best for etcd: one process for each member, or a client that balances, was up to a fifth slower."""
+    """Three connections pinned to each member, in one process. This was etcd's fastest setup: one process per
+    member, or a load-balancing client, was up to a fifth slower.
+    """
 
     def __init__(self, system: Etcd, seconds: float) -> None:
         super().__init__(system, seconds)
@@ -163,10 +164,10 @@ def plan(clients: Sequence[int], placements: Sequence[str], rates: Sequence[int]
 def run_all(
     benches: list[Bench], cells: list[Cell], runs: int, rest: float, say: Callable[[str], None]
 ) -> Findings:
-    """Measure every cell `runs` times on every system, one awake at a time.
+    """Measure every cell `runs` times on every system, with the other systems paused.
 
-    What is compared is measured one after the other, each after a `rest` of this many seconds: some machines
-    change their speed from minute to minute, and may do so because they were busy for long.
+    The systems run each cell back to back, each after `rest` seconds of idle time. Some machines change speed
+    from minute to minute, possibly because of sustained load.
     """
     findings = Findings()
     for bench in benches:
@@ -184,7 +185,7 @@ def run_all(
 
 
 def measure(bench: Bench, cell: Cell, what: str, findings: Findings, say: Callable[[str], None]) -> None:
-    """Measure a cell once, and say how it went."""
+    """Measure a cell once, and record and print the result or the failure."""
     try:
         measurement, steady = bench.measure(cell)
     except (BenchError, BalsaError) as error:
@@ -199,7 +200,7 @@ def measure(bench: Bench, cell: Cell, what: str, findings: Findings, say: Callab
 
 
 def start_all(stack: ExitStack, options: argparse.Namespace, directory: Path) -> list[Bench]:
-    """Start what was not left out."""
+    """Start the systems that were not skipped."""
     benches: list[Bench] = []
     lan = stack.enter_context(Lan(options.round_trip)) if options.round_trip else None
     if not options.skip_ours:
@@ -209,7 +210,7 @@ def start_all(stack: ExitStack, options: argparse.Namespace, directory: Path) ->
         plain.name = PLAIN
         benches.append(OursBench(stack.enter_context(plain), options.seconds))
     if not options.skip_etcd:
-        # Built before it is started, so that the compiler is not running beside anything.
+        # Build the load generator before etcd starts, so that the compiler does not compete with it.
         etcd = Etcd(directory / "etcd", lan=lan)
         bench = EtcdClusterBench(etcd, options.seconds)
         stack.enter_context(etcd)

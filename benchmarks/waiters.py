@@ -1,18 +1,17 @@
-"""How quickly messages and elements reach clients that wait for them, and what it costs to wait.
+"""The delivery latency of Pub/Sub and blocking commands, and the cost of blocked clients.
 
     python benchmarks/waiters.py --seconds 10
 
-Subscribers, each with a channel of its own, are spread over three nodes, and so are the publishers: the
-latency is from the PUBLISH to the message at its subscriber. Then all of them hear the same few messages.
+* messages: subscribers and publishers are spread over three nodes. Measures the time from PUBLISH to
+  delivery, first with a channel per subscriber and then with a few messages to all of them.
+* idle: clients block in BLPOP without a timeout while nothing happens. The nodes' CPU time and log entries
+  are compared with those of an equal period without these clients.
+* elements: a client of one node pushes an element to a client blocked at another. The latency is compared
+  with that of a SET.
+* watchers: clients block in CHANGES, each on its own prefix, while 64 clients set other keys. The rate is
+  compared with that of a cluster without watchers.
 
-Clients wait in BLPOP without a timeout, and for a while nothing happens: the nodes' processor time and log
-entries are compared with those of the same time without them. Then an element goes from a client of one node
-to one that waits at another, in turns with a SET of the first one.
-
-Watchers wait in CHANGES, each for a prefix of its own, while 64 clients set other keys: in turns with the
-same load on a cluster without watchers.
-
-The exit status is 1 when a message was lost. An aim that was missed is only printed.
+The exit status is 1 if a message was lost. A missed target is only printed.
 """
 
 from __future__ import annotations
@@ -47,11 +46,11 @@ from systems import Ours
 
 P99_MS_MAX = 20.0
 IDLE_SHARE_MAX = 0.01
-"""Of a processor, of all nodes together, for all clients that wait."""
+"""The target: the share of one CPU that all blocked clients may cost, summed over the nodes."""
 POP_TIMES_MAX = 2.0
-"""From push to pop may take this many times as long as a SET."""
+"""The target: the time from push to pop, as a multiple of a SET's latency."""
 WATCHED_SHARE_MIN = 0.8
-"""Of the SETs a second without watchers."""
+"""The target: the SET rate with watchers, as a fraction of that without."""
 TURN_SECONDS = 0.25
 WARM_UP_SECONDS = 1.0
 BROADCASTS = 20
@@ -60,18 +59,20 @@ CONNECTS_AT_ONCE = 100
 CLIENTS_PER_ADDRESS = 4_000
 ANSWER_SECONDS = 30.0
 PAUSE_SECONDS = 0.005
-"""Before a push, until the consumer waits; and before a SET, which would otherwise find all nodes awake."""
+"""The pause before a push, so that the consumer is blocked, and before a SET, so that the nodes are
+as idle.
+"""
 
 
 class Listener(asyncio.Protocol):
-    """A connection that hands on what it is told."""
+    """A connection that passes every reply to a callback."""
 
     def __init__(self, take: Callable[[object], None]) -> None:
         self._take = take
         self._reader = hiredis.Reader()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes."""
+        """Parse replies and pass them on. Raises BenchError on an error reply."""
         self._reader.feed(data)
         while (reply := self._reader.gets()) is not False:
             if isinstance(reply, Exception):
@@ -100,7 +101,7 @@ async def connect(
 
 
 class Messages:
-    """Subscribers that note how old a message is when it comes."""
+    """Subscribers that record the latency of each message."""
 
     def __init__(self, addresses: Sequence[str], subscribers: int) -> None:
         self.addresses, self.subscribers = addresses, subscribers
@@ -116,7 +117,7 @@ class Messages:
             self._ready += 1
 
     async def run(self, rate: int, seconds: float) -> list[list[str]]:
-        """Measure both ways; return the rows of the table."""
+        """Measure with a channel per subscriber and with one shared channel, and return the table rows."""
         listeners = await connect(
             self.addresses,
             self.subscribers,
@@ -156,7 +157,7 @@ class Messages:
 
 
 async def until(condition: Callable[[], bool], what: str) -> None:
-    """Wait for something."""
+    """Poll until the condition holds. Raises BenchError on timeout."""
     deadline = time.monotonic() + ANSWER_SECONDS
     while not condition():
         if time.monotonic() > deadline:
@@ -165,7 +166,9 @@ async def until(condition: Callable[[], bool], what: str) -> None:
 
 
 async def idle(ours: Ours, seconds: float) -> tuple[float, int]:
-    """Let time pass; return the share of a processor that the nodes took, and the entries of the log."""
+    """Sleep, and return the share of a CPU that the nodes used and the number of log entries added
+    meanwhile.
+    """
     pids = [pid for some in ours.pids().values() for pid in some]
     address = ours.leader_address()
     before, began, entries = (
@@ -179,7 +182,7 @@ async def idle(ours: Ours, seconds: float) -> tuple[float, int]:
 
 
 async def wait_idly(ours: Ours, waiters: int, seconds: float) -> tuple[list[list[str]], float, int]:
-    """Compare the nodes without and with clients that wait."""
+    """Compare the nodes' idle cost without and with blocked clients."""
     alone, alone_entries = await idle(ours, seconds)
     waiting = await connect(
         ours.cluster.servers,
@@ -228,7 +231,7 @@ async def pass_on(ours: Ours, seconds: float) -> tuple[list[list[str]], float]:
 
 
 async def measure_messages(ours: Ours, options: argparse.Namespace) -> list[str]:
-    """Measure how long messages take; return what is not as it should be."""
+    """Measure the latency of messages, and return the missed targets."""
     messages = Messages(ours.cluster.servers, options.subscribers)
     rows = await messages.run(options.rate, options.seconds)
     headings = ("messages/s", "received/s", "p50 ms", "p99 ms", "longest ms")
@@ -237,7 +240,7 @@ async def measure_messages(ours: Ours, options: argparse.Namespace) -> list[str]
 
 
 async def measure_idle(ours: Ours, options: argparse.Namespace) -> list[str]:
-    """Measure what it costs to wait."""
+    """Measure the cost of blocked clients, and return the missed targets."""
     rows, share, entries = await wait_idly(ours, options.waiters, options.seconds)
     print_rows("clients in BLPOP", ("of a processor, all nodes", "log entries"), rows)
     wrong = [f"clients that wait take {share:.1%} of a processor"] if share > IDLE_SHARE_MAX else []
@@ -245,14 +248,14 @@ async def measure_idle(ours: Ours, options: argparse.Namespace) -> list[str]:
 
 
 async def measure_elements(ours: Ours, options: argparse.Namespace) -> list[str]:
-    """Measure how long elements take."""
+    """Measure the latency from push to blocking pop, and return the missed targets."""
     rows, ratio = await pass_on(ours, options.seconds)
     print_rows("from push to pop", ("SET ms", "push to pop ms", "times"), rows)
     return [f"from push to pop takes {ratio:.1f} times as long as a SET"] if ratio > POP_TIMES_MAX else []
 
 
 async def measure_watchers(ours: Ours, options: argparse.Namespace) -> list[str]:
-    """Measure what watchers cost a write."""
+    """Measure how much watchers slow down writes, and return the missed targets."""
     with (
         tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name,
         Ours(Path(name) / "watched") as watched,
@@ -276,15 +279,15 @@ async def measure_watchers(ours: Ours, options: argparse.Namespace) -> list[str]
 
 
 def prefix(number: int) -> str:
-    """Return what a watcher follows. It begins as the keys of the load do, and has one of several lengths."""
+    """Return a watcher's prefix. Prefixes start like the load's keys, and vary in length."""
     return f"key:{number}:"
 
 
 async def watch(ours: Ours, count: int, take: Callable[[object], None]) -> list[asyncio.Transport]:
-    """Let watchers wait at all nodes."""
+    """Connect watchers to all nodes, each blocked in CHANGES."""
     servers = ours.cluster.servers
     with contextlib.suppress(BenchError):
-        resp_call(servers[0], "CHANGES", "", "$")  # is refused, and has changes kept from now on
+        resp_call(servers[0], "CHANGES", "", "$")  # fails, but turns on the recording of changes
     await asyncio.sleep(WARM_UP_SECONDS)
     found = await connect(
         servers, count, take, lambda number: pack_command("CHANGES", "BLOCK", "0", prefix(number), "$")
@@ -302,7 +305,7 @@ PARTS = {
 
 
 async def measure(ours: Ours, options: argparse.Namespace) -> list[str]:
-    """Measure what was chosen; return what is not as it should be."""
+    """Run the selected parts, and return the missed targets."""
     return [sentence for part in options.only for sentence in await PARTS[part](ours, options)]
 
 
@@ -321,7 +324,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def main() -> None:
-    """Run it, and say which aims were missed."""
+    """Run the benchmark, and print the missed targets."""
     options = parse_options()
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -1,12 +1,11 @@
-"""The longest that a client waits while millions of keys come into memory, go, and come again.
+"""The maximum client latency while millions of keys are loaded, flushed and loaded again.
 
     python benchmarks/waits.py --keys 3000000
 
-What takes long once, takes as long as there are keys, and so does what its authors did not think of. So a
-client at each node sets and one reads the same key all the time, while others fill the cluster, overwrite an
-eighth at random, take everything away by FLUSHALL, and fill it again. The exit status is 1 when a client got
-an error, or waited for longer than an election timeout: then the cluster may have been without a leader,
-too.
+This finds stalls that grow with the number of keys, including unforeseen ones. At each node, one client sets
+a key and another reads it continuously, while others fill the cluster, overwrite a random eighth, run
+FLUSHALL and fill it again. The exit status is 1 if a client got an error or waited longer than an election
+timeout, in which case the cluster may also have lost its leader.
 """
 
 from __future__ import annotations
@@ -29,34 +28,34 @@ KEYS = 3_000_000
 VALUE_BYTES = 64
 CACHE_MIB = 2_048
 WAIT_SECONDS_MAX = 0.5
-"""A follower that hears nothing for so long stands for election."""
+"""The election timeout."""
 ANSWER_SECONDS = 10.0
 PAUSE_SECONDS = 0.002
 AFTER_SECONDS = 5.0
-"""What FLUSHALL leaves behind is cleared away meanwhile."""
+"""Time to keep measuring after FLUSHALL, while the flushed data is freed in the background."""
 
 
 class Witness(threading.Thread):
-    """A client that gives one command over and over, and notes how long it waits."""
+    """A client that repeats one command and records its maximum latency."""
 
     def __init__(self, address: str, *command: str) -> None:
         super().__init__(daemon=True)
         self._longest = 0.0
         self._since: float | None = None
-        """When the command that has no answer was given."""
+        """When the command in flight was sent; None between commands."""
         self.error = ""
         self._address = address
         self._command = pack_command(*command)
         self.start()
 
     def take_longest(self) -> float:
-        """Return how many seconds it waited since the last call, at most; a wait under way counts."""
+        """Return and reset the maximum latency in seconds, including that of a command in flight."""
         since = self._since
         longest, self._longest = self._longest, 0.0
         return longest if since is None else max(longest, time.monotonic() - since)
 
     def run(self) -> None:
-        """Ask until something fails."""
+        """Repeat the command until an error occurs."""
         try:
             with socket.create_connection(split_address(self._address), ANSWER_SECONDS) as connection:
                 while not self.error:
@@ -72,7 +71,7 @@ class Witness(threading.Thread):
 
 
 def phases(ours: Ours, keys: int) -> dict[str, Callable[[], object]]:
-    """Return what happens, in order."""
+    """Return the phases by name, in order."""
     address, value = ours.leader_address(), "x" * VALUE_BYTES
     some = random.Random(keys).choices(range(keys), k=keys // 8)
     return {
@@ -85,7 +84,7 @@ def phases(ours: Ours, keys: int) -> dict[str, Callable[[], object]]:
 
 
 def watch(ours: Ours, keys: int) -> tuple[list[list[str]], list[str]]:
-    """Go through the phases; returns the rows of the table, and what was wrong."""
+    """Run the phases, and return the table rows and the failures."""
     setting = [Witness(address, "SET", "witness", "here") for address in ours.cluster.servers]
     reading = [Witness(address, "GET", "witness") for address in ours.cluster.servers]
     rows: list[list[str]] = []
@@ -121,7 +120,7 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run it; the exit status is 1 when a client had to wait for too long."""
+    """Run the benchmark. The exit status is 1 if a client waited too long."""
     options = parse_options()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         for line in Machine.inspect(Path(name)).lines():

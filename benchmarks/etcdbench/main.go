@@ -1,6 +1,6 @@
 // Etcdbench loads an etcd cluster through etcd's own Go client and prints one line of JSON.
 //
-// Clients are closed loops: each waits for its answer before it asks again, like those of respbench.
+// Clients are closed loops: each waits for its reply before the next request, like those of respbench.
 // Keys are drawn uniformly; "fill" writes every key once, so that later reads find a value.
 package main
 
@@ -175,7 +175,7 @@ func (w *worker) once(timeout time.Duration, operation func(context.Context) err
 		if w.firstError == "" {
 			w.firstError = err.Error()
 		}
-		// A refused operation returns at once; without a pause the loop would count thousands of them.
+		// A failed operation returns at once; without a pause the loop would count thousands of them.
 		time.Sleep(5 * time.Millisecond)
 		return
 	}
