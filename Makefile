@@ -12,15 +12,15 @@ NATIVE := .venv-native
 NATIVE_READY := $(NATIVE)/.ready
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-# Tests start hundreds of servers, and each would compile all of its modules again. Unbuffered output would hide
-# what users see.
+# Tests start hundreds of servers, and without cached bytecode each would recompile every module. Unbuffered output
+# would hide buffering bugs that users see.
 unexport PYTHONDONTWRITEBYTECODE PYTHONUNBUFFERED
 
-# Tests with real clusters wait for much of their time, so there is one worker more than CPUs.
+# Tests with real clusters wait for much of their time, so there is one more worker than there are CPUs.
 WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(os.cpu_count() + 1, 8))')
 PYTEST := -m pytest -q -rfE
 USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
-# The tests of the compiled package. The other folders put test doubles in the place of compiled classes.
+# The tests of the compiled package. The other folders replace compiled classes with test doubles.
 COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
 	kv/commands/test_lcs.py server/runtime/test_native_disk.py server/clients/test_operators.py deploy/test_native.py \
@@ -31,7 +31,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 .PHONY: setup setup-all run quick test test-left-out test-crashes test-all test-pythons check docs site sim mutants \
 	programs suites fuzz dist native test-native bench clean
 
-# What it takes to use BalsaDB. Tools come with the first target that needs them.
+# Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
 
 setup-all: $(TOOLS)
@@ -60,11 +60,12 @@ run: $(READY)
 quick: $(if $(ONLY),,check) $(TEST)
 	$(BIN)/python $(PYTEST) -n logical --hypothesis-profile=quick -m 'not slow and not long and not alone' tests/$(ONLY)
 
-# Also real clusters, the files of earlier releases and some seeds. Its last lines say what this machine lacks.
+# The fast tests plus real clusters, data of earlier releases and a few simulator seeds. The last lines list what
+# was skipped because a program is missing.
 test: $(TEST)
 	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test
 
-# Those that the last `make test` left out, once their programs are installed.
+# The tests that the last `make test` skipped for a missing program, once that is installed.
 test-left-out: $(TOOLS)
 	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test --left-out
 
@@ -90,43 +91,43 @@ check: $(CHECK)
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# The tables of commands in the documentation, made from the program.
+# Regenerates the documentation's command tables from the source.
 docs: $(TEST)
 	$(BIN)/python tests/command_tables.py
 
-# Random simulated clusters. SEED=n repeats those of a run.
+# Random simulated clusters. SEED=n sets the first seed, to repeat a run.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED))
 
-# Every bug that we know how to make is planted, and must be found.
+# Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)
 	$(BIN)/python $(PYTEST) tests/mutants
 
-# Programs that teams run on Redis, on a cluster and beside it on a Redis, in their newest versions. NAMES="rq celery"
-# chooses, and PACKAGES="celery==5.3.* redis==4.6.*" has other versions.
+# Runs the newest versions of popular Redis applications on a cluster and on Redis. NAMES="rq celery" selects some,
+# and PACKAGES="celery==5.3.* redis==4.6.*" installs other versions.
 programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)
 	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
 
-# Other projects' own test suites, on a node and on a Redis; prints the tests that differ. NAMES="rq kombu" chooses.
+# Other projects' own test suites, on a node and on Redis; prints the tests that differ. NAMES="rq kombu" selects some.
 suites: $(TOOLS)
 	PYTHONPATH=tests $(BIN)/python -m suites $(NAMES)
 
-# Bad input for the state machine and every decoder, SECONDS each (20), or INPUTS each, from SEED on.
-# TARGET="commands peer_frames" chooses, and BUILD=native takes the compiled package.
+# Fuzzes the state machine and every decoder, each for SECONDS (default 20) or with INPUTS inputs, starting at SEED.
+# TARGET="commands peer_frames" selects some, and BUILD=native uses the compiled package.
 fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(TEST))
 	PYTHONPATH=tests $(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python -m fuzz $(TARGET) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS)) $(if $(SEED),--seed $(SEED))
 
-# The documentation as a site in site/built/, with search; `zensical serve` in site/ shows it while one writes.
+# The documentation as a site in site/built/, with search; `zensical serve` in site/ shows a live preview.
 site: $(TOOLS)
 	$(PIP) -e '.[site]'
 	$(BIN)/python site/pages.py
 	cd site && $(abspath $(BIN))/zensical build --clean
 
-# In dist/: an sdist, a wheel that runs everywhere, compiled ones, and those of the client alone. Compiling takes minutes
-# for each Python and processor that pyproject.toml names; without Docker it is done for this machine and Python alone.
+# Builds into dist/: an sdist, a pure Python wheel, compiled wheels, and the client-only package. Compiling takes minutes
+# for each Python version and architecture in pyproject.toml; without Docker, only this machine's are built.
 dist: $(TOOLS)
 	BALSADB_NATIVE= $(BIN)/python -m hatchling build
 	cd client && $(abspath $(BIN))/python -m hatchling build -d ../dist
@@ -139,8 +140,8 @@ dist: $(TOOLS)
 		rm -r dist/local; \
 	fi
 
-# An environment in which the package is compiled, as on a server that shall be fast; wants a C compiler and takes
-# minutes. What else it needs it finds in the first environment.
+# An environment with the compiled package, as in production; needs a C compiler and takes minutes. It imports its
+# dependencies from the main environment.
 native: $(NATIVE_READY)
 
 $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call files,src))
@@ -153,12 +154,12 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# The compiled package: what `make test` runs of its tests, and the simulator.
+# Runs the COMPILED subset of `make test`, and the simulator, on the compiled package.
 test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) $(USUAL) $(COMPILED)
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
-# Compiled, beside etcd and Redis; wants etcd-server, redis-server, gcc and Go.
+# Benchmarks the compiled package against etcd and Redis; needs etcd-server, redis-server, gcc and Go.
 bench: $(NATIVE_READY)
 	$(NATIVE)/bin/python benchmarks/throughput.py
 	$(NATIVE)/bin/python benchmarks/scale.py
