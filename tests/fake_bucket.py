@@ -41,7 +41,7 @@ class FakeBucket(ThreadingHTTPServer):
     """`fault` is asked at every call, with its name and key, and returns what goes wrong, or None.
 
     `503`, `403`: a refusal. `hang`: no answer at all. `cut`: the call has its effect, and half of the
-    answer comes. `lie`: a bit of an object is turned, or a list lacks its first name. `short`: an object
+    answer comes. `lie`: a byte of an object is wrong, or a list lacks its first name. `short`: an object
     lacks its second half, or a list all but its first name.
     """
 
@@ -128,7 +128,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _spoiled(self, data: bytes) -> bytes:
         half = len(data) // 2
         if self.fault == "lie":
-            return data[:half] + bytes([data[half] ^ 1]) + data[half + 1 :]
+            return data[:half] + bytes([(data[half] + 1) % 256]) + data[half + 1 :]
         return data[:half] if self.fault == "short" else data
 
     def ListObjectsV2(self):

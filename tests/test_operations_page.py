@@ -21,7 +21,7 @@ def test_every_command_stands_where_the_test_of_the_page_runs_it():
     """What looks like a command must not hide in a block that is never run."""
     for part in read(TEXT):
         if isinstance(part, Block) and part.language != "console":
-            assert part.language in ("", "toml"), f"line {part.line}: ```{part.language}"
+            assert part.language in ("", "toml", "json"), f"line {part.line}: ```{part.language}"
             for line in part.lines:
                 assert not re.match(r"(\$ |db\d# |balsadb |systemctl )", line), f"line {part.line}: {line}"
     assert len(steps(TEXT)) > 50

@@ -278,6 +278,13 @@ def test_a_backup_does_not_choose_between_clusters(run, tmp_path):
     assert f"different clusters ({one.server} to 11111111, {other.server} to 22222222)" in err
 
 
+def test_the_last_write_of_a_node_alone_is_restored(run, tmp_path):
+    node = NodeDirectory(tmp_path / "node", cluster="1=a:1")
+    node.write(command(1, 1, b"SET", b"a", b"1"), command(2, 1, b"SET", b"b", b"2"), state=HardState(1, 1, 1))
+    status, out, err = run("restore", node.path, *into(tmp_path / "d"))
+    assert (status, "the 2 keys" in out, err) == (0, True, "")
+
+
 def test_entries_that_a_stopped_node_does_not_know_to_be_committed_are_named(run, node, tmp_path):
     status, out, err = run("restore", node.path, *into(tmp_path / "d"))
     assert (status, "the 2 keys" in out) == (0, True)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 import sys
 import threading
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -203,6 +207,35 @@ def test_a_node_without_a_majority_gives_no_backup(cluster, tmp_path):
     assert "no server gave a backup" in done.stderr
     assert "Traceback" not in done.stderr
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.long
+def test_the_others_go_on_while_the_backups_of_a_node_hang(tmp_path):
+    settings = {"backup-dir": str(tmp_path), "backup-every": "2s", "backup-keep": 1000}
+    with LocalCluster(nodes=3, settings=settings) as cluster:
+        stopped: dict[int, int] = {}
+
+        def stop_a_backup() -> bool:
+            for node in cluster.nodes.values():
+                for child in Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split():
+                    with suppress(OSError):
+                        if b"\0save\0" in Path(f"/proc/{child}/cmdline").read_bytes():
+                            os.kill(int(child), signal.SIGSTOP)
+                            stopped[node.id] = int(child)
+                            return True
+            return False
+
+        wait_until(stop_a_backup, 60, "a backup")
+        ((hung, process),) = stopped.items()
+
+        def made_by_others() -> int:
+            others = (node for node in cluster.nodes.values() if node.id != hung)
+            return sum(node.log_path.read_text().count("event=backup ") for node in others)
+
+        before = made_by_others()
+        wait_until(lambda: "made no progress" in cluster.nodes[hung].log_tail(), 60, "the end of the backup")
+        assert not os.path.exists(f"/proc/{process}")
+        wait_until(lambda: made_by_others() > before, 60, "a backup of another node")
 
 
 @pytest.mark.long

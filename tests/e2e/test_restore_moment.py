@@ -55,7 +55,6 @@ def test_the_moment_before_a_mistake_is_restored(tmp_path, compacted):
         moment = mark(client)
         client.delete("changed", "s", "z", "x")
         client.set("later", "1")
-        client.set("later", "2")  # by which the disk learns that the entry before is committed
         if not compacted:
             take_snapshot(client)
 

@@ -202,7 +202,7 @@ def test_keys_that_a_command_we_lack_has_changed_are_named(cluster, new, tmp_pat
 
 @pytest.mark.long
 def test_a_collection_beyond_the_limits_of_dump_and_restore_is_replayed(cluster, new, tmp_path):
-    elements = [write_string(b"%0600d" % number) for number in range(ITEMS_MAX + 1)]
+    elements = [write_string(b"%d" % number) for number in range(ITEMS_MAX + 1)]
     base = rdb(key("l", b"\x01" + write_length(len(elements)) + b"".join(elements)))
     assert import_bytes(cluster, tmp_path, base + aof("RPUSH l last"))
     assert (new.llen("l"), new.lindex("l", -1)) == (ITEMS_MAX + 2, b"last")

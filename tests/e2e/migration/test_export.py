@@ -78,8 +78,7 @@ def test_so_does_a_stream_entry_whose_size_the_servers_write_differently(cluster
     new.xadd("s", {"a": "x" * 16_378})
     with pytest.raises(UsageError, match="--for"):
         export(cluster, tmp_path / "any")
-    assert not export(cluster, tmp_path / "unknown", "redis-8.2")
-    for server, size in ("redis-7.0", b"\x00\xff\xff"), ("redis-8.8", b"\x7f\xff"):
+    for server, size in ("redis-8.6", b"\x00\xff\xff"), ("redis-8.8", b"\x7f\xff"):
         assert export(cluster, tmp_path / server, server)
         assert b"xxx" + size + b"\x04\x01\xff" in (tmp_path / server).read_bytes()
 

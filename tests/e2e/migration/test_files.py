@@ -69,7 +69,7 @@ def test_files_of_current_servers_are_read(cluster, new, tmp_path, server, heade
     own = b"\xf3\x01kmet\x02\x05\x00" if server == "Redis 8.8" else b"\xf3\x03job\x01\x00\x09"
     keys = [key(name, unseal(payload)) for name, payload in payloads.items()]
     assert import_bytes(
-        cluster, tmp_path, rdb(FUNCTION, slot, b"\xf8\x05\xf9\x07", own, *keys, header=header)
+        cluster, tmp_path, rdb(FUNCTION, slot, b"\xf8\x05\xf9\x07\x6b\x32", own, *keys, header=header)
     )
     assert (new.dbsize(), new.fcall("seven", 0)) == (len(payloads), 7)
     for name, payload in payloads.items():
@@ -170,3 +170,9 @@ def test_a_file_that_is_not_all_of_the_data_is_no_success(cluster, new, tmp_path
 def test_a_file_of_something_else_or_of_a_later_version_is_refused(cluster, tmp_path, data, said):
     with pytest.raises(UsageError, match=said):
         import_bytes(cluster, tmp_path, data)
+
+
+def test_follow_with_a_file_gets_a_warning():
+    command = [sys.executable, "-m", "balsadb", "import", "appendonly.aof", "--follow"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+    assert "--follow needs a running source" in done.stderr

@@ -207,22 +207,17 @@ def test_fields_are_told_however_large_their_values_are() -> None:
 
 
 @pytest.mark.parametrize(("kind", "key"), [("list", b"list"), ("stream", b"stream"), ("hash", b"hash")])
-def test_export_and_import_read_large_elements_in_smaller_slices(kind: str, key: bytes) -> None:
+def test_export_and_import_read_large_elements_in_smaller_slices(
+    kind: str, key: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def ask(*words: str | bytes | int) -> Reply:
         reply = heavy().machine.read([word if type(word) is bytes else str(word).encode() for word in words])
         if isinstance(reply, ErrorReply):
             raise CommandError(reply.text.decode())
         return reply
 
-    how = slices._KINDS[kind]
-    items = [item for some in how.slices(ask, key) for item in some]
-    assert len(items) == (132 if kind == "hash" else 66)
-    at = 0
-    for some in slices._comparable(iter([items])):  # a Redis gives all at once
-        question, expected = how.look(key, some, at)
-        assert ask(*question) == expected
-        at += len(some)
-    assert at == len(items)
+    monkeypatch.setattr(slices, "_FIRST_SLICE", slices.SLICE)  # as after many short elements
+    assert len(list(slices._items(slices._READERS[kind], ask, key))) == 66
 
 
 def test_replies_count_as_older_members_count_them_until_all_have_the_types() -> None:

@@ -11,6 +11,7 @@ import typer
 from balsadb.cli.contact import Contact, with_contact
 from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Seconds
+from balsadb.cli.output import say
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.servers import find_target
 from balsadb.errors import UsageError
@@ -94,6 +95,8 @@ def import_(
     from balsadb.cli.migration.target import Target
 
     is_file = _is_file(source)
+    if is_file and follow:
+        say("--follow needs a running source; this file is read once.", error=True)
     selection = Selection(*_databases(None if is_file else source, contact, from_db, to_db))
     with stopped_like_ctrl_c():
         if is_file:

@@ -66,6 +66,8 @@ def read(reader: Reader) -> Content:
         raise BadPayloadError("an unknown type")
     try:
         content = loader(reader)
+    except BadPayloadError:
+        raise
     except (IndexError, ValueError) as error:
         raise BadPayloadError("it is damaged") from error
     if not reader.at_end:

@@ -17,7 +17,7 @@ _MANY: Final = 65_535
 """What stands for a count that does not fit."""
 _INTSET_HEADER: Final = 8
 DISPUTED_SIZES: Final = (16_383, 2_097_151, 268_435_455)
-"""Behind an element of such a size, Redis 7 says the size with a leading 0. Redis 8.8 and Valkey 9.1 are
+"""Behind an element of such a size, older servers say the size with a leading 0. Redis 8.8 and Valkey 9.1 are
 tight: they leave it out. None of them reads the other form."""
 
 

@@ -19,6 +19,7 @@ from balsadb.raft.types import EntryKind, Millis
 from balsadb.replica.appliers import verdicts_in
 from balsadb.storage.backup.file import write_backup
 from balsadb.storage.repair.inspect import at_rest, inspect
+from balsadb.storage.repair.sole_voter import configuration_in_force
 from balsadb.storage.repair.view import apply_stored, first_members, read_entries, replay_log
 from balsadb.storage.state.links import link_state
 from balsadb.storage.state.rocksdb import StateStore
@@ -53,6 +54,9 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
         recovered = replay_log(wal, report.meta.store_id, index)
         after = 1 if held is None else held.index + 1
         last = max(recovered.hard_state.commit, after - 1)
+        members = configuration_in_force(held, recovered, report.meta)
+        if members.voters == (report.meta.node_id,) and not members.outgoing:
+            last = max(last, recovered.last_index)  # acknowledged once it was here, as its next start finds
         # Beside a state from another node the log may have entries that were never committed.
         grown = report.state is None or not report.state.installed
         whole = grown and recovered.first_index == 1 and recovered.last_index >= last

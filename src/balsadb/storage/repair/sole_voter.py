@@ -109,7 +109,7 @@ def _build(
             if (recovered.last_index, _term_of(recovered)) != (chosen.last_index, chosen.last_term):
                 raise UsageError(f"{chosen.place} has changed since it was looked at; look again")
             store.copy_to(path).close()
-            new = successor(_in_force(held, recovered, meta), meta, cluster_id)
+            new = successor(configuration_in_force(held, recovered, meta), meta, cluster_id)
             return new, _advance(path, wal, recovered, meta, new, term)
         finally:
             wal.close()
@@ -130,7 +130,8 @@ def successor(old: Configuration, meta: Meta, cluster_id: bytes) -> Configuratio
     )
 
 
-def _in_force(held: StateMetadata | None, recovered: Recovered, meta: Meta) -> Configuration:
+def configuration_in_force(held: StateMetadata | None, recovered: Recovered, meta: Meta) -> Configuration:
+    """Return the newest configuration in a stopped node's log or state."""
     if recovered.memberships:
         return decode_configuration(payload_of(recovered.memberships[-1]))
     if held is not None and held.configuration:

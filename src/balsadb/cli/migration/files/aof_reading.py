@@ -51,7 +51,7 @@ def read_commands(source: Input) -> Iterator[list[bytes]]:
     except CutError:
         raise UnfinishedError(start) from None
     except BadPayloadError as error:
-        raise source.damaged(error) from None
+        raise source.damaged(error, ". `redis-check-aof --fix` removes all from here on") from None
     if queued is not None:
         raise UnfinishedError(start)
 

@@ -20,7 +20,7 @@ class Encoded(NamedTuple):
     """A value as it stands in a file."""
 
     body: bytes
-    """The type and the value; empty when the key is left out."""
+    """The type and the value."""
     version: int
     """The oldest RDB version that has this form."""
     loss: str = ""
@@ -33,8 +33,8 @@ class Destination(NamedTuple):
     name: str = ""
     version: int = dumping.VERSION
     """The newest of the RDB versions that we write and it loads."""
-    is_tight: bool | None = None
-    """See `packed.DISPUTED_SIZES`; None where that is not known."""
+    is_tight: bool = False
+    """See `packed.DISPUTED_SIZES`."""
 
     @property
     def has_functions(self) -> bool:
@@ -56,12 +56,10 @@ class Destination(NamedTuple):
             if content.groups or content.deleted != FIRST or content.added != len(content.entries):
                 version = min(self.version, dumping.VERSION)  # for its counters, which Redis 6 does not have
             words = (word for _, fields in content.entries for word in fields)
-            if self.is_tight is None and any(map(has_disputed_size, words)):
-                problem = "has a field or value of a length that versions of Redis store differently"
-                if not self.name:
-                    raise UsageError(f"{key} {problem}. {_CHOOSE}")
-                return Encoded(b"", version, f"it is left out: it {problem}")
-        return Encoded(dumping.encode(content, version, bool(self.is_tight)), version, loss)
+            if not self.name and any(map(has_disputed_size, words)):
+                problem = "of a length that versions of Redis store differently"
+                raise UsageError(f"{key} has a field or value {problem}. {_CHOOSE}")
+        return Encoded(dumping.encode(content, version, self.is_tight), version, loss)
 
 
 def parse_destination(text: str | None) -> Destination:
@@ -74,8 +72,7 @@ def parse_destination(text: str | None) -> Destination:
         raise UsageError(f"--for {text}: write redis-5 or later, or valkey-7 or later, as in --for redis-6.2")
     if match[1] == "valkey":
         version = VALKEY_VERSION if release >= (9, 0) else dumping.VERSION
-        return Destination(text, version, True if release >= (9, 1) else None)
+        return Destination(text, version, release >= (9, 1))
     if release < (7, 4):
-        return Destination(text, dumping.OLDEST_VERSION if release < (7, 0) else dumping.VERSION, False)
-    is_tight = False if release < (8, 0) else True if release >= (8, 8) else None
-    return Destination(text, dumping.VERSION_WITH_DEADLINES, is_tight)
+        return Destination(text, dumping.OLDEST_VERSION if release < (7, 0) else dumping.VERSION)
+    return Destination(text, dumping.VERSION_WITH_DEADLINES, release >= (8, 8))

@@ -139,9 +139,8 @@ class _Export:
             encoded = self._destination.encode(_shown(database, key), content)
         if encoded.loss:
             self._lose(_shown(database, key), encoded.loss)
-        if encoded.body:
-            self._writer.add_key(database, key, date_ms, encoded.body, encoded.version)
-            self.count += 1
+        self._writer.add_key(database, key, date_ms, encoded.body, encoded.version)
+        self.count += 1
 
     def _read_slices(self, database: int, key: bytes) -> Content | None:
         """Return a large collection, or None when it has gone meanwhile."""

@@ -116,10 +116,10 @@ class Input(Reader):
         parts, self._captured = self._captured, None
         return b"".join([*parts, self._data[self._captured_from : self._at]])
 
-    def damaged(self, problem: object) -> DataError:
+    def damaged(self, problem: object, other_remedy: str = "") -> DataError:
         """Return what to raise for a problem at the current offset."""
         remedy = "Copy the file again, or have the server write it again"
-        return DataError(self.name, self.offset, f"it is damaged: {problem}", remedy)
+        return DataError(self.name, self.offset, f"it is damaged: {problem}", remedy + other_remedy)
 
     def _need_more(self) -> None:
         if not self._fill():

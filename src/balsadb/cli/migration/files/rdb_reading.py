@@ -22,6 +22,8 @@ HEADER_BYTES: Final = 9
 END, DATABASE, MILLISECONDS, FUNCTION = 0xFF, 0xFE, 0xFC, 0xF5
 _SECONDS, _SIZES, _AUX, _FREQUENCY, _IDLE, _MODULE_AUX = 0xFD, 0xFB, 0xFA, 0xF9, 0xF8, 0xF7
 _EARLY_FUNCTION, _SLOT, _SLOT_IMPORT = 0xF6, 0xF4, 0xF3
+_LAST_USE: Final = 107
+"""Redis Enterprise writes it before the keys of a database on flash."""
 _EARLY_MODULE, _MODULE, _ARRAY = 6, 7, 28
 _HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
 _FIRST_WITH_CHECKSUM: Final = 5
@@ -96,7 +98,7 @@ class RdbFile:
                     database = source.length()
                 elif code in (_SECONDS, MILLISECONDS):
                     date_ms = _read_date(source, code)
-                elif code >= _SLOT_IMPORT:
+                elif code >= _SLOT_IMPORT or code == _LAST_USE:
                     self._read_other(code)
                 else:
                     self.counts[database] = self.counts.get(database, 0) + 1
@@ -138,7 +140,7 @@ class RdbFile:
         elif code == _FREQUENCY:
             source.skip(1)
         else:
-            _skip(source, {_SIZES: "ll", _IDLE: "l"}[code])
+            _skip(source, {_SIZES: "ll", _IDLE: "l", _LAST_USE: "l"}[code])
 
     def _read_aux(self, name: bytes) -> None:
         value = self._source.string()

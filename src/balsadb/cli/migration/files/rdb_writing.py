@@ -5,6 +5,7 @@ It grows under another name, and gets its header last. So no server loads what a
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 from collections.abc import Iterator
@@ -104,5 +105,8 @@ def _sync_directory(path: str) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # some network file systems can't sync a directory
+            raise
     finally:
         os.close(descriptor)
