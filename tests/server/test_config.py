@@ -208,7 +208,7 @@ def test_values_may_be_as_people_type_them_and_as_windows_leaves_them_in_variabl
         ),
         ("id =\u00a01".encode(), "there is a no-break space in this line"),
         ("id = 1\n# f\u00fcr Node 1".encode("cp1252"), "line 2 is not in UTF-8; save the file as UTF-8"),
-        ("id = 1\n".encode("utf-16-le"), "in UTF-16 without its mark; save it as UTF-8"),
+        ("id = 1\n".encode("utf-16-le"), "in UTF-16 without a BOM; save it as UTF-8"),
     ],
 )
 def test_a_wrong_file_is_refused_with_a_sentence(tmp_path, text, sentence):

@@ -1,10 +1,10 @@
-"""What one server is told at its start, and the check that it makes sense.
+"""Server settings and their validation.
 
 Settings come from flags, then from `BALSADB_*` variables, then from a TOML file, in this order; the command
-line merges them and `make_config` turns them into a `ServeConfig` or says in a sentence what is wrong. The
-names are the same everywhere: flag `--peer-listen`, variable `BALSADB_PEER_LISTEN`, file key `peer-listen`.
+line merges them and `make_config` turns them into a `ServeConfig` or raises UsageError. The names are the
+same everywhere: flag `--peer-listen`, variable `BALSADB_PEER_LISTEN`, file key `peer-listen`.
 
-Relations between limits are checked here, once, so that no other part has to wonder about them.
+Constraints between settings are checked here, once, so that other modules can rely on them.
 """
 
 from __future__ import annotations
@@ -27,35 +27,35 @@ from balsadb.util.text_file import read_text
 MIB = 1024 * 1024
 
 NODE_ID_MAX = 65_535
-"""Ids are for people; a greater one is a typing error."""
+"""Operators choose node ids, so a larger one is most likely a typo."""
 CLUSTER_MEMBERS_MAX = 64
-"""Initial members. Five or seven are sensible; this only catches nonsense."""
+"""Maximum number of initial members. Five or seven are sensible; this only catches mistakes."""
 ELECTION_HEARTBEATS_MIN = 3
-"""An election time-out must last this many heartbeats: one lost heartbeat must not depose a leader."""
+"""Minimum election timeout, in heartbeats: one lost heartbeat must not depose a leader."""
 SNAPSHOT_LOG_BYTES_MIN = 4 * MIB
-"""A log segment is a quarter of it, and segments below 1 MiB would be made faster than files can be."""
+"""A WAL segment is a quarter of this; segments below 1 MiB would fill faster than files can be created."""
 CACHE_BYTES_MIN = 16 * MIB
-"""With less even a small state would be read from the disk all the time."""
+"""With a smaller cache, even a small data set would be read from disk constantly."""
 TIMEOUT_MS_MAX = 3_600_000
-"""No time may be longer than an hour; a greater one was meant in another unit."""
+"""Upper bound of timeouts: one hour. A larger value was probably meant in another unit."""
 CLIENTS_MAX = 1_000_000
-"""More clients than that no machine has ports or memory for."""
+"""Upper bound of `--max-clients`; no machine has the ports or the memory for more."""
 IDLE_MS_MAX = 7 * 24 * TIMEOUT_MS_MAX
-"""The longest idle time of clients is a week; for more, set no bound."""
+"""Upper bound of the client idle timeout: one week. For longer, disable the timeout."""
 
 BACKUPS_MAX = 100_000
-"""More files in one directory no one keeps."""
+"""Upper bound of `--backup-keep`."""
 MASTER_NAMES_MAX = 64
-"""Names of the one master; each is a line of its own in what clients of Redis Sentinel read."""
+"""Upper bound of `--master-names`; each name is a separate entry in Sentinel replies."""
 
 AUTO = "auto"
-"""As `--http-listen`: the node chooses the address, see `observability.http_address`."""
+"""Value of `--http-listen` that lets the node choose the address; see `http.default_address`."""
 OFF = "off"
-"""As `--http-listen`: there is no HTTP port."""
+"""Value of `--http-listen` that disables the HTTP port."""
 
 
 class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that `balsadb serve` can be told. Addresses are `HOST:PORT` texts that parse."""
+    """All settings of `balsadb serve`. Addresses are validated `HOST:PORT` strings."""
 
     id: int
     """This node's id, 1 or greater."""
@@ -66,61 +66,58 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     peer_listen: str
     """Where the other servers connect."""
     http_listen: str | None = None
-    """Where the dashboard, /metrics and the other pages answer; `AUTO`: where the node chooses; None:
-    nowhere."""
+    """HTTP address (dashboard, /metrics, ...); `AUTO` lets the node choose, None disables the port."""
     dashboard_commands: str = "yes"
     """Whether the dashboard runs commands: yes, read-only or no."""
     cluster: dict[int, str]
     """Peer address of every initial member, this node included, by ascending id. The same on every node,
     and empty on one that joined later."""
     join: str | None = None
-    """Client address of a server of the cluster that this node joins; needed for its first start alone."""
+    """Client address of a member of the cluster to join; needed only for the first start."""
     dial: dict[int, str] = {}
     """Peers reached at another address than their advertised one (NAT, proxies)."""
     advertise: str
-    """What clients are told as this node's address."""
+    """The address of this node that is advertised to clients."""
     election_timeout_ms: int = 500
     """Silence after which a follower stands for election; randomized up to twice this."""
     heartbeat_ms: int = 50
-    """How often an idle leader says that it lives."""
+    """Interval between the heartbeats of an idle leader."""
     snapshot_log_bytes: int = 64 * MIB
     """Log kept before a snapshot replaces it; a segment of the log is a quarter of this."""
     cache_bytes: int = 256 * MIB
-    """Memory for what is also on disk: records as commands need them, marks of keys that are there, and
-    blocks of RocksDB's files."""
+    """Total cache memory: the record cache, the existence filter and RocksDB's block cache."""
     request_timeout_ms: int = 2500
-    """A request without an outcome after this is answered with what is certain about it."""
+    """Timeout of a request. The error reply says whether the request may have taken effect."""
     password_file: str | None = None
     """File with the password of the user `default`; None: clients need none. The same on every node."""
     tls_cert: str | None = None
-    """File with the certificate that clients are shown; with it the client port speaks TLS and nothing
-    else."""
+    """Certificate file of the client port; if set, the port accepts only TLS."""
     tls_key: str | None = None
-    """File with its private key."""
+    """Private key file for `tls_cert`."""
     tls_ca: str | None = None
-    """File with the CAs of the clients' certificates. A node that joins knows the others' by it, too."""
+    """CA file for client certificates. A joining node also verifies the other servers with it."""
     tls_client_cert: str | None = None
-    """Whether clients must show a certificate: yes, optional or no. None: yes with `tls_ca`, else no."""
+    """Whether clients must present a certificate: yes, optional or no. None: yes with `tls_ca`, else no."""
     peer_tls_cert: str | None = None
-    """File with the certificate that other servers are shown, whichever side has dialled."""
+    """Certificate file for peer connections, both inbound and outbound."""
     peer_tls_key: str | None = None
-    """File with its private key."""
+    """Private key file for `peer_tls_cert`."""
     peer_tls_ca: str | None = None
-    """File with the cluster's own CA. A certificate that it has signed proves the node that it names."""
+    """File of the cluster's own CA. A certificate that it signed authenticates the node named in it."""
     peer_secret_file: str | None = None
-    """File with a secret that all servers prove to each other to know."""
+    """File with the shared secret by which the servers authenticate each other."""
     insecure: bool = False
     """Open ports beyond loopback without authentication, and give backups to any client of the HTTP port."""
     max_clients: int = 10_000
-    """Clients at once, as far as the system allows that many open files; one more is refused."""
+    """Maximum number of client connections, capped by the open file limit; further ones are refused."""
     max_clients_per_address: int = 0
-    """The same for clients of one address; 0: no other bound."""
+    """Maximum number of client connections from one address; 0 for no separate limit."""
     client_idle_ms: int = 0
     """A client that is silent for this long is closed; 0: never, as in Redis."""
     backup_dir: str | None = None
-    """Where this node puts backups of the cluster when it is its turn; None: nowhere."""
+    """Where this node stores scheduled backups; None disables them."""
     backup_every_ms: int = 3_600_000
-    """How old the newest backup gets before there is another one."""
+    """Interval between scheduled backups."""
     backup_keep: int = 24
     """How many backups stay in the directory."""
     master_names: tuple[str, ...] = ("mymaster",)
@@ -128,7 +125,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     log_format: str = TEXT
     """How the lines of the event log are written: `text` (key=value) or `json`."""
     watchdog_ms: int = 30_000
-    """A node whose event loop makes no progress for this long ends; 0: never."""
+    """The node exits if its event loop makes no progress for this long; 0 disables the watchdog."""
     skip_entry: int = 0
     """A log entry that stops every node, and that the operator wants skipped; 0: none."""
     trust_node: int = 0
@@ -136,17 +133,17 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def record_cache_bytes(self) -> int:
-        """The part of `cache_bytes` for records: a quarter of the first 256 MiB, and most of what is beyond.
+        """The record cache's share of `cache_bytes`: a quarter of the first 256 MiB, most of the rest.
 
-        A key takes a third of the room in a block. But to find it there takes about as long as in a file that
-        the system has in memory.
+        A key takes only a third of the memory in the block cache, but a lookup there is about as slow as one
+        in the OS page cache.
         """
         few, more = self._cache
         return few // 4 + more * 3 // 4
 
     @property
     def presence_bytes(self) -> int:
-        """The part of `cache_bytes` for marks of keys that are on disk, 8 bytes each."""
+        """The existence filter's share of `cache_bytes`; it needs 8 bytes for each key on disk."""
         few, more = self._cache
         return few * 3 // 8 + more // 8
 
@@ -157,8 +154,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def _cache(self) -> tuple[int, int]:
-        """`cache_bytes` up to what every node needs, and the rest, which is for keeping all keys in
-        memory."""
+        """`cache_bytes` split into the base amount that every node needs, and the rest for caching keys."""
         few = min(self.cache_bytes, 256 * MIB)
         return few, self.cache_bytes - few
 
@@ -267,7 +263,7 @@ FILES = (
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The settings that say whose a data directory is."""
+    """The settings that identify the node to which a data directory belongs."""
 
     id: int
     data_dir: str
@@ -275,7 +271,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def make_identity(settings: Mapping[str, object]) -> Identity:
-    """Check the settings that a data directory is made with; others are not looked at."""
+    """Validate only the settings that are needed to create a data directory."""
     given = {name: value for name, value in settings.items() if value is not None}
     _demand(given, ("id", "data_dir", "cluster"))
     cluster = _members(given["cluster"], "cluster")
@@ -292,7 +288,7 @@ def _make_identity(given: Mapping[str, object], cluster: dict[int, str]) -> Iden
 
 
 def _demand(given: Mapping[str, object], names: tuple[str, ...]) -> None:
-    """Name all that is missing at once."""
+    """Raise one UsageError that lists all missing settings."""
     if missing := [name for name in names if name not in given]:
         *most, last = map(_flag, missing)
         flags = f"{', '.join(most)} and {last} are" if most else f"{last} is"
@@ -310,7 +306,7 @@ def read_config_file(path: str | Path) -> dict[str, object]:
         line = data.count(b"\n", 0, error.start) + 1
         raise UsageError(f"--config {path}: line {line} is not in UTF-8; save the file as UTF-8") from None
     if "\0" in text:
-        raise UsageError(f"--config {path} is no text, or in UTF-16 without its mark; save it as UTF-8")
+        raise UsageError(f"--config {path} is no text, or in UTF-16 without a BOM; save it as UTF-8")
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -326,7 +322,7 @@ def read_config_file(path: str | Path) -> dict[str, object]:
 
 
 def _slip(text: str, error: str) -> str:
-    """Say what is wrong with a line that is not TOML, where it is something that people don't see."""
+    """Return a hint for TOML errors that are easy to overlook: non-ASCII characters and missing quotes."""
     place = re.search(r"at line (\d+)", error)
     line = text.split("\n")[int(place[1]) - 1] if place else ""
     if strange := next((c for c in line if not c.isascii()), None):
@@ -390,7 +386,7 @@ def _check_relations(config: ServeConfig) -> None:
 
 
 def _check_certificates(config: ServeConfig) -> None:
-    """Files that are of no use without another one are most likely a slip."""
+    """Reject TLS flags that are useless without another flag; they are most likely a mistake."""
     for needed, others in (
         (("tls_cert", "tls_key"), ("tls_ca", "tls_client_cert")),
         (("peer_tls_cert", "peer_tls_key", "peer_tls_ca"), ()),
@@ -413,7 +409,7 @@ def _flag(name: str) -> str:
 
 
 def _text(value: object, name: str) -> str:
-    # Variables keep the line ends, and the mark, of the Windows files that they come from.
+    # Environment variables set from Windows files keep the line endings and the byte-order mark.
     text = value.strip("\ufeff\r\n") if isinstance(value, str) else ""
     if not text:
         raise UsageError(f"{_flag(name)} must be a text")

@@ -58,9 +58,9 @@ from balsadb.version import __version__
 HTTP_CONNECTIONS_MAX = 32
 """HTTP connections at once; past it the oldest one is closed."""
 MEMBERS_EXPECTED = 8
-"""Other servers for whose connections there is room, even if the cluster began smaller."""
+"""Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
 DRAIN_SECONDS_MAX = 2.0
-"""How long a stopping node waits for requests that are under way."""
+"""How long a stopping node waits for requests in flight."""
 
 
 class Node:
@@ -71,10 +71,10 @@ class Node:
         self.settings = Settings()
         """Settings of Redis that are kept for CONFIG GET."""
         self.http_address: str | None = None
-        """Where its HTTP port is, once that is open."""
+        """The address of the HTTP port, once it is open."""
         self._clock = Clock()
         self.incidents = Incidents(self._clock.monotonic_ms)
-        """Commands that have raised, and states that differed."""
+        """Commands that raised an exception, and divergences between nodes."""
         self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
         self._master_watch = MasterWatch()
@@ -105,7 +105,8 @@ class Node:
         loop = asyncio.get_running_loop()
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
-        # Strangers and HTTP twice: with TLS as many again may be on their way in.
+        # Doubled: each peer has two connections, and with TLS as many unauthenticated and HTTP connections
+        # again may be in their handshake.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + STRANGERS_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
         self.certificates, self.trust = make_certificates(config), make_trust(config)
@@ -136,7 +137,7 @@ class Node:
         collect_in_small_steps(fully=leaves_garbage(loop))
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
-        """Put together what runs the replica and writes its log and its checkpoints."""
+        """Create the driver, which runs the replica and writes its log, and the checkpoint writer."""
         config, data, loop = self.config, self._data, asyncio.get_running_loop()
         self._driver = Driver(self.replica, data.wal, self._clock, loop, fastest_disk())
         self._driver.on_configuration = self._configuration_changed
@@ -157,7 +158,7 @@ class Node:
         self._driver.on_collect = self._checkpoints.collect
 
     async def _make_peers(self) -> SnapshotReceiver:
-        """Put together what talks to the other nodes."""
+        """Create the peer connections and the snapshot sender and receiver."""
         data, loop = self._data, asyncio.get_running_loop()
         receiver = SnapshotReceiver(
             self._driver,
@@ -167,7 +168,7 @@ class Node:
         )
         self._peers = Peers(self._driver, self._admission, self._book, receiver, self.trust)
         outgoing = f"{data.directory.group_path}/outgoing"
-        # A killed process leaves its copies behind, and they keep the space of files that are long gone.
+        # A killed process leaves outgoing snapshots behind, whose hard links keep deleted files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
         self._calls = Calls(self._admission, self._book.known, self.trust)
         self._sender = SnapshotSender(
@@ -252,7 +253,7 @@ class Node:
         self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
     async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
-        """Ask a member for the others, since there is nothing here that names them."""
+        """Ask the `--join` address for the members, since the data directory names none."""
         config = self.config
         if config.join is None:
             raise UsageError("this node does not know where its cluster is; start it with --join once more")
@@ -281,11 +282,11 @@ class Node:
 
     @property
     def _calling(self) -> ssl.SSLContext | None:
-        """How this node talks to the client ports of others."""
+        """The TLS context for connecting to the client ports of other nodes."""
         return None if self.certificates is None else self.certificates.calling
 
     def reload(self) -> None:
-        """Take up what there is of certificates, keys and secrets as their files are now, changed or not."""
+        """Reload certificates, keys and secrets from their files, whether or not they changed."""
         self.trust.reload()
         if self.certificates is not None:
             self.certificates.reload()
@@ -309,7 +310,7 @@ class Node:
 
     async def _close_state(self) -> None:
         await self._checkpoints.stop()
-        await asyncio.to_thread(self._checkpoints.store.close)  # it writes out what it has in memory
+        await asyncio.to_thread(self._checkpoints.store.close)  # flushes the memtables
 
     def _schedule_backups(self, stack: contextlib.AsyncExitStack, directory: str, backups: Backups) -> None:
         schedule = BackupSchedule(
@@ -326,7 +327,7 @@ class Node:
         stack.push_async_callback(_end, task)
 
     async def _ask_for_backups(self) -> Sequence[Report]:
-        """Return what the other members say of their backups, without those that make none or don't say."""
+        """Return the other members' backup reports, omitting those that take none or don't reply."""
         members = [
             member.client_address
             for member in self.replica.configuration.members
@@ -340,7 +341,7 @@ class Node:
         return [report for answer in answers if (report := read_report(answer)) is not None]
 
     async def _start_http_anywhere(self, stack: contextlib.AsyncExitStack, backups: Backups) -> None:
-        """Open the HTTP port at the first address that can be had; without one the node serves, too."""
+        """Open the HTTP port on the first available address. If there is none, the node runs without it."""
         for address in default_address.candidates(self.config, self.replica.configuration.members):
             with contextlib.suppress(UsageError):
                 await self._start_http(stack, address, backups)
@@ -348,7 +349,7 @@ class Node:
         event_log.caution("there is no HTTP port for backups and monitoring; give --http-listen HOST:PORT")
 
     async def _start_http(self, stack: contextlib.AsyncExitStack, address: str, backups: Backups) -> None:
-        # aiohttp takes 200 ms to import, so only where it is used.
+        # Imported lazily: aiohttp takes 200 ms to import.
         from balsadb.server.http import server as http
         from balsadb.server.http.access import Access
         from balsadb.server.http.console import Console
@@ -366,7 +367,7 @@ class Node:
             reads_only = self.config.dashboard_commands == "read-only"
             console = Console(self._registry, access, names, reads_only=reads_only)
         app = http.create_app(self.unready, backups, self._introspection, access, console)
-        # Figures need no certificate, but only at a port that an operator has named.
+        # Metrics are served without a client certificate only on a port that the operator configured.
         asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
         certificates = make_certificates(self.config, asked) if exposed else None
         runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
@@ -378,7 +379,7 @@ class Node:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Answer what is under way, then close everything in the reverse order of the start."""
+        """Drain the requests in flight, then close everything in reverse order of startup."""
         await self._stack.aclose()
 
     async def _drain(self) -> None:
@@ -389,7 +390,7 @@ class Node:
             self._driver.wake()
             while self.replica.node.role is Role.LEADER and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(TICK_SECONDS)
-        # Requests end in turns of the drive loop; nothing there signals the end of the last one.
+        # Poll: the drive loop does not signal when the last request has finished.
         while not self.replica.idle and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(TICK_SECONDS)
         self._registry.finished(self.replica.stop())
@@ -442,19 +443,19 @@ class Node:
         )
 
     def figures(self) -> Mapping[str, int | str | tuple[int, ...]]:
-        """Return how fast, how large and how full the node is."""
+        """Return the latency, size and disk usage metrics that RAFT STATUS shows."""
         return self._introspection.figures()
 
     def memory(self) -> Mapping[str, int]:
-        """Return for what the node uses its memory."""
+        """Return the node's memory usage by category."""
         return self._introspection.memory()
 
     def tallies(self) -> Mapping[str, int]:
-        """Return figures that INFO shows."""
+        """Return the counters that INFO shows."""
         return self._introspection.tallies()
 
     def silent_ms(self) -> Mapping[NodeId, int | None]:
-        """Return for how long each other member was not known to be there."""
+        """Return the time since each other member was last seen."""
         return self._introspection.silent_ms()
 
     def clients(self) -> Sequence[ClientState]:
@@ -468,17 +469,17 @@ class Node:
 
     @property
     def events(self) -> int:
-        """Classes of keyspace events that clients want to hear of."""
+        """The classes of keyspace notifications that are enabled."""
         return self.replica.machine.events
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """For how many keys commands wait, and for how many of them one does that needs it to stay."""
+        """The number of keys with blocked commands, and of those with one that needs the key to exist."""
         return self.replica.waited_keys
 
     @property
     def waiting(self) -> int:
-        """Commands that wait until a key has something for them."""
+        """The number of blocked commands."""
         return self.replica.waiting
 
     def take_snapshot(self) -> None:
@@ -521,7 +522,7 @@ class Node:
 
 
 def make_certificates(config: ServeConfig, client_certificates: str | None = None) -> Certificates | None:
-    """Read what clients are shown and asked for; None without TLS. Raises UsageError."""
+    """Load the TLS configuration for clients; None without TLS. Raises UsageError."""
     if config.tls_cert is None or config.tls_key is None:
         return None
     files = Files(config.tls_cert, config.tls_key, config.tls_ca)
@@ -530,7 +531,7 @@ def make_certificates(config: ServeConfig, client_certificates: str | None = Non
 
 
 def make_trust(config: ServeConfig) -> PeerTrust:
-    """Read what other servers are shown and asked for. Raises UsageError."""
+    """Load the certificates and secrets that authenticate peers. Raises UsageError."""
     certificates = secrets = None
     if config.peer_tls_cert is not None and config.peer_tls_key is not None:
         files = Files(config.peer_tls_cert, config.peer_tls_key, config.peer_tls_ca, "--peer-tls")

@@ -30,12 +30,12 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
         nonlocal starting
         told.append(number.name)
         stop.set()
-        if starting is not None:  # it may wait for a name or for a cluster that is not there
+        if starting is not None:  # startup may be blocked on DNS or on a cluster that is down
             starting.cancel()
             starting = None
 
     def on_signal(number: int, frame: object) -> None:
-        # Not a handler of the loop's: Python runs this one also when the loop hangs.
+        # Not `loop.add_signal_handler`: this handler must also run when the loop hangs.
         watchdog.stopping()
         if not loop.is_closed():
             loop.call_soon_threadsafe(ask_to_stop, signal.Signals(number))
@@ -62,7 +62,7 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
 
 
 def _tell_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an error that no caller waited for; what it was about goes on, or was closed by the loop."""
+    """Log an exception that reached the event loop's exception handler."""
     event_log.unexpected(str(context.get("message")), context.get("exception"))
 
 

@@ -1,4 +1,4 @@
-"""What the kernel is told about connections, so that those which a broken network left behind end in time."""
+"""Socket options, mostly for detecting half-open connections in time."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ KEEPALIVE_IDLE_S: Final = 60
 """A silent connection is probed after this."""
 KEEPALIVE_INTERVAL_S: Final = 15
 KEEPALIVE_PROBES: Final = 4
-"""It is closed when this many probes, this far apart, had no answer."""
+"""A connection is closed after this many unanswered probes."""
 
 HIGH_DESCRIPTOR: Final = 65_536
-"""Of few processes any descriptor is higher, and a table up to it takes little memory."""
+"""Higher than the descriptors of most processes, yet low enough that the descriptor table stays small."""
 _SPARE_DESCRIPTORS: Final = 16
 
 _ROUND_TRIP_MIN: Final = struct.Struct("<148xI")
@@ -27,7 +27,7 @@ _ROUND_TRIP_MIN: Final = struct.Struct("<148xI")
 
 
 class Transport(Protocol):
-    """What knows its socket."""
+    """The part of an asyncio transport that gives access to socket information."""
 
     def get_extra_info(self, name: str, /) -> object:
         """Return a fact about the connection, or None."""
@@ -40,7 +40,7 @@ def remote(transport: Transport | None) -> str | None:
 
 
 def local(transport: Transport) -> str | None:
-    """Return the same of this end."""
+    """Return the local address, as host:port."""
     return _address(transport.get_extra_info("sockname"))
 
 
@@ -64,8 +64,8 @@ def keep_alive(
     connection: Socket, idle_s: int = KEEPALIVE_IDLE_S, interval_s: int = KEEPALIVE_INTERVAL_S
 ) -> None:
     """Let the kernel notice that the other end vanished. Accepted connections inherit this."""
-    # Linux takes this time in place of the number of probes, for silent connections too: a shorter one would
-    # close them after the first probe that is lost.
+    # On Linux this timeout overrides the probe count, even for idle connections: a shorter one would close
+    # them after the first lost probe.
     give_up_after(connection, 1000 * (idle_s + KEEPALIVE_PROBES * interval_s))
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
@@ -73,36 +73,36 @@ def keep_alive(
         ("TCP_KEEPINTVL", interval_s),
         ("TCP_KEEPCNT", KEEPALIVE_PROBES),
     ):
-        if hasattr(socket, name):  # else the system's own times hold
+        if hasattr(socket, name):  # otherwise the system defaults apply
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def give_up_after(connection: Socket, milliseconds: int) -> None:
     """Close the connection when what was sent is not acknowledged in this time, where the system can do that.
 
-    Left alone, a kernel sends again after ever longer pauses, up to two minutes apart, and gives up after a
-    quarter of an hour. So a connection stays silent for about as long again as the network was broken.
-    Not for a connection that is silent at times, see `keep_alive`.
+    By default the kernel retransmits with exponential backoff, up to two minutes apart, and gives up after 15
+    minutes. So after an outage a connection stays stalled for about as long as the outage lasted. For
+    connections that may be idle, use `keep_alive` instead.
     """
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
 
 
 def keep_unsent(connection: Socket, size: int) -> None:
-    """Limit what the kernel takes and can't send yet, where the system can do that.
+    """Limit the unsent bytes that the kernel buffers, where the system supports it.
 
-    Left alone, it takes megabytes for each client that does not read. What is on its way is not counted.
+    By default it buffers megabytes for each client that does not read. Bytes in flight don't count.
     """
     if hasattr(socket, "TCP_NOTSENT_LOWAT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size)
 
 
 def round_trip_us(connection: Socket) -> int:
-    """Return how long a packet and its acknowledgement took at least; 0 where the system does not say."""
+    """Return the connection's minimum round-trip time; 0 if the system does not report it."""
     if not sys.platform.startswith("linux"):
         return 0
     told = b""
-    with contextlib.suppress(OSError):  # what runs Linux' programs need not know everything that Linux does
+    with contextlib.suppress(OSError):  # emulations of Linux may lack TCP_INFO
         told = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ROUND_TRIP_MIN.size)
     return int(_ROUND_TRIP_MIN.unpack(told)[0]) if len(told) == _ROUND_TRIP_MIN.size else 0
 
@@ -111,7 +111,7 @@ def hold_high(listening: int) -> int | None:
     """Return a second descriptor of a listening socket, higher than those of its clients, or None.
 
     Linux closes what a killed process had open from the highest descriptor down. So clients whose connections
-    end find the port closed and go to another server, instead of being accepted by one that is no more.
+    end find the port closed and go to another server, instead of being accepted by the dying one.
     """
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     highest = HIGH_DESCRIPTOR if soft == resource.RLIM_INFINITY else min(soft, HIGH_DESCRIPTOR)

@@ -137,7 +137,7 @@ def test_there_is_one_backup_at_a_time(server):
     async def run() -> None:
         stream = server.backups.stream()
         first = await begin(stream)
-        with pytest.raises(Unavailable, match="another backup of this node is under way"):
+        with pytest.raises(Unavailable, match="another backup of this node is in progress"):
             await anext(server.backups.stream())
         server.answer()
         await asyncio.wait_for(first, 5)

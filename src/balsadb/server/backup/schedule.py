@@ -1,13 +1,13 @@
-"""Backups that a cluster makes by itself, by `--backup-dir`: one node at a time, a follower if there is one.
+"""Scheduled backups (`--backup-dir`): one node at a time takes them, preferably a follower.
 
-No node decides for the others, and nothing about it is in the log. A node whose own newest backup is too old
-asks the other members for theirs (RAFT STATUS). When all are too old, it is the turn of the first follower
-that has a directory and no problem with it, and of the leader when there is none. If that one does not begin,
-the others do after a while: two backups do no harm, and none does.
+There is no coordinator, and nothing is written to the Raft log. A node whose newest backup is too old asks
+the other members for the age of theirs (RAFT STATUS). If all are too old, the follower with the lowest id and
+a working backup directory takes one, or the leader if there is no such follower. If that node does not start,
+the others do after a while: a duplicate backup is harmless, a missing one is not.
 
-The file is written by a process of its own (`storage.backup.saved`) from a copy of the state by hard links.
-Whatever goes wrong with it is told by the log, /status and /metrics, and the node goes on. One that hangs is
-ended, and after any failure the node stands back for a while, so that it is the turn of the others.
+A subprocess (`storage.backup.saved`) writes the file from a hard-linked snapshot. Failures show in the event
+log, /status and /metrics, and the node keeps running. A hung subprocess is killed. After any failure the node
+backs off, so that another node takes over.
 """
 
 from __future__ import annotations
@@ -29,32 +29,32 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.backup.saved import Outcome
 
 LOOK_SECONDS: Final = 10.0
-"""How often it is looked whether a backup is due, or more often when there are to be many."""
+"""Interval between checks whether a backup is due; shortened when backups are frequent."""
 PATIENCE_LOOKS: Final = 6
-"""So often a node sees that it is another one's turn before it makes the backup itself."""
+"""Checks for which a node defers to the preferred node before it takes the backup itself."""
 PROBLEM_MS: Final = 600_000
-"""When the directory is looked at again after a problem, or sooner when backups are more frequent."""
+"""Backoff before the directory is checked again after a failure; capped by the backup interval."""
 FIRST_PROBLEM_MS: Final = 60_000
-"""The same after the first problem, which may have passed."""
+"""Backoff after the first failure, which may be transient."""
 LIMIT_MS_MIN: Final = 10_000
-"""However frequent backups are, neither their age nor a stall has a shorter limit."""
+"""Lower bound of the age limit and the stall timeout, however short the backup interval is."""
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What a member says of its backups."""
+    """The backup status that another member reports."""
 
     node: NodeId
     leads: bool
     age_ms: Millis
-    """Of the newest one in its directory; -1: there is none."""
+    """Age of the newest backup in the member's directory; -1 if there is none."""
     sound: bool
-    """False when it can't make one."""
+    """False if the member can't take a backup."""
     busy: bool
-    """True while it makes one."""
+    """True while the member is taking a backup."""
 
 
 def read_report(answer: object) -> Report | None:
-    """Read what a member has answered to RAFT STATUS; None: it makes no backups, or there is no answer."""
+    """Parse a member's reply to RAFT STATUS; None if it takes no backups or did not reply."""
     if isinstance(answer, BaseException | ErrorReply):
         return None
     facts = joining.fields(answer)
@@ -70,7 +70,7 @@ def read_report(answer: object) -> Report | None:
 
 
 class BackupSchedule:
-    """Makes the backups of one node when it is its turn."""
+    """Takes scheduled backups on one node, in coordination with the other members."""
 
     def __init__(
         self,
@@ -82,30 +82,30 @@ class BackupSchedule:
         every_ms: Millis,
         keep: int,
     ) -> None:
-        """`ask_others` returns what those members say that have a directory for backups, too."""
+        """`ask_others` returns the reports of the other members that have a backup directory."""
         self._backups, self._clock, self._status, self._ask_others = backups, clock, status, ask_others
         self._directory, self._every_ms, self._keep = directory, every_ms, keep
         self._run = run_process
         self._made_at_ms: Millis | None = None
         """When the newest backup was made, by the monotonic clock; None: there is none."""
         self._others_made_at_ms: Millis | None = None
-        """The same of the other members' backups."""
+        """Monotonic time of the newest backup of any other member."""
         self._known_ms: Millis = 0
-        """The newest backup by the wall clock, as its name has it; older ones need no look."""
+        """Wall-clock time in the name of the newest known backup; older files need no check."""
         self._check_at_ms: Millis | None = 0
-        """When the directory is to be looked at, at the start and after a problem; None: it is of use."""
+        """When to check the directory next (at startup and after a failure); None while it works."""
         self._stand_back_ms = FIRST_PROBLEM_MS
         self._busy_since_ms: Millis | None = None
-        """Since when another member is seen to make a backup."""
+        """When this node first saw that another member is taking a backup."""
         self._stall_seconds = min(max(every_ms, LIMIT_MS_MIN) / 1000, STALL_SECONDS_MAX)
         self.age_limit_ms = max(2 * every_ms, LIMIT_MS_MIN)
-        """When the cluster's newest backup is older, one is missing."""
+        """A backup is overdue once the cluster's newest one is older than this."""
         self._passed_on = 0
-        """How often it was seen to be another one's turn."""
+        """Number of checks in which this node has deferred to another one."""
         self.problem = ""
         """Why the last attempt has failed; empty when it has not."""
         self.retention = ""
-        """Why old backups still take room; empty when they don't."""
+        """Why old backups could not be deleted; empty if they were."""
         self.busy = False
         self.made = self.failed = 0
         self.newest_bytes = 0
@@ -125,7 +125,7 @@ class BackupSchedule:
         return min((now_ms - at_ms for at_ms in made_at_ms if at_ms is not None), default=-1)
 
     async def run(self) -> None:
-        """Make backups for ever."""
+        """Take backups on schedule, forever."""
         while True:
             try:
                 await self.look()
@@ -137,7 +137,7 @@ class BackupSchedule:
             await asyncio.sleep(self.pause_seconds())
 
     def pause_seconds(self) -> float:
-        """Return the time until the next look: not past the moment at which this node's backup is too old."""
+        """Return the delay until the next check, at most until this node's backup becomes too old."""
         pause = min(LOOK_SECONDS, self._every_ms / 10_000)
         if 0 <= (age_ms := self.age_ms) < self._every_ms:
             return min(pause, (self._every_ms - age_ms) / 1000)
@@ -151,7 +151,7 @@ class BackupSchedule:
         self._stand_back_ms = PROBLEM_MS
 
     async def look(self) -> None:
-        """Make a backup if one is due and it is this node's turn."""
+        """Take a backup if one is due and this node is the one to take it."""
         status = self._status()
         if not status.ready or not status.cluster_id:
             return
@@ -178,7 +178,10 @@ class BackupSchedule:
         return not 0 <= self.cluster_age_ms < self._every_ms
 
     def _waits_for(self, others: Sequence[Report]) -> bool:
-        """Tell whether another member makes a backup; one of an earlier release may hang at it for ever."""
+        """Tell whether to wait for another member's backup.
+
+        The wait is bounded, because a node of an earlier release may hang in a backup forever.
+        """
         now_ms = self._clock.monotonic_ms()
         if not any(other.busy for other in others) or not self._is_due():
             self._busy_since_ms = None
@@ -188,10 +191,10 @@ class BackupSchedule:
         return now_ms - self._busy_since_ms < max(self._every_ms, STALL_SECONDS_MAX * 1000)
 
     async def _check(self, cluster: str, node: NodeId) -> None:
-        """Look whether the directory is of use, and for the newest good backup in it."""
+        """Check that the directory is usable, and find the newest valid backup in it."""
         numbers = self.newest_bytes, node, self._known_ms
         found = await self._process("check", self._directory, cluster, *map(str, numbers))
-        # A file of the future: a clock was set back, and how old it is can't be known.
+        # A timestamp in the future means that a clock was set back, so the file's age is unknown.
         if found.newest_ms and (age_ms := self._clock.wall_ms() - found.newest_ms) >= 0:
             self._made_at_ms, self._known_ms = self._clock.monotonic_ms() - age_ms, found.newest_ms
         self._check_at_ms, self.problem = None, ""
@@ -217,6 +220,6 @@ class BackupSchedule:
         try:
             return await self._run(*words, stall_seconds=self._stall_seconds)
         except Hung:
-            # The place may only be slow, and then a short limit must not prevent every backup.
+            # The destination may just be slow; a short timeout must not make every backup fail.
             self._stall_seconds = min(2 * self._stall_seconds, STALL_SECONDS_MAX)
             raise

@@ -1,11 +1,9 @@
-"""A copy of the whole state, to be kept: the server's half of `balsadb backup`, and of backups by itself, and
-the file that the dashboard gives.
+"""Snapshots for backups: the server side of `balsadb backup`, scheduled backups and dashboard downloads.
 
-Everything that was acknowledged before the question is in the answer. So this is a linearizable read: a read
-index is asked for and waited for, then a checkpoint of what is applied becomes durable, and a copy of the
-state is made by hard links. Its files are sent as they are, in the frames of a transfer between nodes; the
-other side checks them and makes a backup of them. So a node that serves clients neither sorts nor encodes
-anything, and after each piece it rests for as long as the piece took.
+A backup contains every write acknowledged before the request, so it is a linearizable read: wait for a read
+index, make a durable checkpoint, then snapshot the RocksDB files with hard links. The files are streamed
+unchanged, in the frames of a snapshot transfer; the receiver verifies them and builds the backup. A serving
+node thus sorts and encodes nothing, and throttles itself by sleeping after each chunk for as long as it took.
 """
 
 from __future__ import annotations
@@ -36,33 +34,33 @@ CHECKPOINT_SECONDS_MAX: Final = 60.0
 """How long a durable checkpoint may take before a backup is refused."""
 FILE_PIECE_BYTES: Final = 256 * 1024
 STALL_SECONDS_MAX: Final = 300.0
-"""A process that makes no progress for so long hangs. The retries at a bucket end sooner."""
+"""A subprocess without progress for this long counts as hung. Retries against a bucket give up sooner."""
 END_SECONDS: Final = 1.0
-"""How long a process may take to clean up, and then to die: one that hangs must not hold up a stop."""
+"""Grace period after SIGTERM, and again after SIGKILL: a hung subprocess must not delay shutdown."""
 
 
 class Unavailable(Exception):
-    """No backup now; the message is a sentence that says why."""
+    """A backup can't be taken now; the message says why."""
 
 
 class Hung(Unavailable):
-    """A process was ended because it made no progress."""
+    """The backup subprocess was killed because it made no progress."""
 
 
 class Backups:
-    """Gives the state, to one at a time."""
+    """Provides snapshots for backups, one at a time."""
 
     def __init__(self, driver: Driver, checkpoints: CheckpointWriter, directory: str) -> None:
-        """`directory` is where the copy is made."""
+        """`directory` is where the snapshot's hard links are created."""
         self._driver = driver
         self._checkpoints = checkpoints
         self._directory = directory
         self._busy = False
 
     async def stream(self) -> AsyncGenerator[bytes, None]:
-        """Yield the frames of an `Offer` and of the pieces of all its files.
+        """Yield an `Offer` frame, then the chunks of all files of the snapshot.
 
-        Raises Unavailable; before the first frame when there can't be a backup now.
+        Raises Unavailable, before the first frame if no backup can be taken now.
         """
         async with self.copy() as copy:
             yield encode_transfer(copy.offer)
@@ -95,12 +93,12 @@ class Backups:
 
     @asynccontextmanager
     async def copy(self) -> AsyncGenerator[Outgoing, None]:
-        """Make a copy of the state with everything that was acknowledged until now, and remove it at the end.
+        """Take a snapshot that includes every acknowledged write, and remove it on exit.
 
         Raises Unavailable.
         """
         if self._busy:
-            raise Unavailable("another backup of this node is under way")
+            raise Unavailable("another backup of this node is in progress")
         self._busy = True
         copy: Outgoing | None = None
         try:
@@ -143,7 +141,7 @@ class Backups:
 
 
 async def run_process(*words: str, stall_seconds: float = STALL_SECONDS_MAX) -> Outcome:
-    """Have a process work on files of backups (`storage.backup.saved`); return what it says.
+    """Run `storage.backup.saved` in a subprocess and return its result.
 
     It may take any time, as long as it makes progress. Raises Unavailable.
     """
@@ -172,7 +170,7 @@ async def run_process(*words: str, stall_seconds: float = STALL_SECONDS_MAX) -> 
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:
-    """End a process that nothing waits for any more."""
+    """Terminate a subprocess whose result is no longer needed."""
     if process.returncode is not None:
         return
     try:

@@ -1,4 +1,4 @@
-"""Who may have more of the HTTP port than figures: backups, and what the dashboard's commands show."""
+"""Access control for the HTTP endpoints that expose data: backups and the dashboard's commands."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ NO_CREDENTIALS: Final = ErrorReply(b"NOAUTH Authentication required.")
 
 
 class Access:
-    """The rules of one HTTP port."""
+    """The access rules of one HTTP port."""
 
     def __init__(self, logins: Logins | None, is_open: bool, needs_certificate: bool) -> None:
         """`logins` checks passwords; without it none is needed.
 
-        Unless the port `is_open`, a log-in or a certificate is needed, since it is about the whole database;
-        where clients need both, both are.
+        Unless the port `is_open`, a caller needs a login or a client certificate, because these endpoints
+        expose the whole database. If the client port requires both, so does this port.
         """
         self.logins = logins
         self._open = is_open
@@ -36,20 +36,23 @@ class Access:
         return self.logins is not None and not self.logins.accounts.open
 
     def knows(self, request: web.Request) -> bool:
-        """Tell whether a sender may have data, provided that it has logged in where that is needed."""
+        """Tell whether the caller may read data, assuming that it has logged in if that is required."""
         return self._open or _is_certain(request) or (self.asks and not self._needs_certificate)
 
     def trusts(self, request: web.Request) -> bool:
-        """Tell whether a sender may also change data, on the same condition.
+        """Tell whether the caller may also write data, assuming that it has logged in if that is required.
 
-        Where a certificate is all that clients have to show, being on this machine is not enough.
+        If certificates are the only client authentication, connecting over loopback is not enough.
         """
         if self._needs_certificate and not self.asks:
             return _is_certain(request)
         return self.knows(request)
 
     async def log_in(self, request: web.Request, argv: Sequence[bytes]) -> Callable[[], ErrorReply | None]:
-        """Return what tells at any moment why the sender may not do what `argv` calls it, or None: may."""
+        """Authenticate the caller, and return a permission check for `argv` that can be repeated later.
+
+        The check returns an error reply, or None if the command is allowed.
+        """
         logins = self.logins
         if logins is None or not self.asks:
             return lambda: None
@@ -66,7 +69,7 @@ BASIC: Final = {"WWW-Authenticate": 'Basic realm="balsadb"'}
 
 
 def refuse(refusal: ErrorReply, challenge: Mapping[str, str] = BASIC) -> web.Response:
-    """Answer a refused caller as a client would be; `challenge` are headers that say how to log in."""
+    """Turn an error reply into an HTTP response; `challenge` holds the headers sent with a 401."""
     text = refusal.text.decode(errors="replace")
     if text.startswith(("NOAUTH", "WRONGPASS")):
         return web.Response(text=text, status=401, headers=challenge)
@@ -74,12 +77,12 @@ def refuse(refusal: ErrorReply, challenge: Mapping[str, str] = BASIC) -> web.Res
 
 
 def _is_certain(request: web.Request) -> bool:
-    """Tell whether a sender has shown a certificate."""
+    """Tell whether the caller presented a client certificate."""
     return request.transport is not None and bool(request.transport.get_extra_info("peercert"))
 
 
 def _credentials(header: str) -> tuple[bytes, bytes] | None:
-    """Read a user and a password, or a password alone as a bearer's token; None: there are none."""
+    """Parse Basic credentials, or a bearer token as the password of `default`; None if there are none."""
     scheme, _, value = header.partition(" ")
     match scheme.lower():
         case "bearer":

@@ -1,4 +1,4 @@
-"""The dashboard's commands: a log-in, and Redis commands over HTTP.
+"""The dashboard's commands: login, and Redis commands over HTTP.
 
     GET  /session    who one is, and what the dashboard may do
     POST /login      {"user": ..., "password": ...}; sets a cookie
@@ -8,9 +8,9 @@
     POST /commands   {"database": 0, "commands": [["GET", "k"]]}, each character a byte; answers as the client
                      port does
 
-A web page of another site must not get at the data by way of its visitor. So a POST needs a header that only
-a page of this origin can send, and JSON. Where no password is asked for, a name could lead a browser here
-that thinks it is elsewhere; so this node must be called by a name of its own, or by an address.
+Two defenses keep other sites from reaching the data through a visitor's browser. Against CSRF, a POST must be
+JSON and carry a header that only a same-origin page can send. Against DNS rebinding, a node without a
+password accepts only its own host names and IP addresses in the Host header.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.http.access import NO_CREDENTIALS, Access, refuse
 
 OWN_HEADER: Final = "X-BalsaDB"
-"""Only a script of the same origin can send it."""
+"""CSRF defense: only a same-origin script can send this header."""
 LOGIN_BYTES_MAX: Final = 4 * 1024
 COMMANDS_BYTES_MAX: Final = 2 * 1024 * 1024
-"""Of one request's JSON."""
+"""Maximum size of a request's JSON body."""
 COMMANDS_MAX: Final = 1_000
-"""Commands of one request."""
+"""Maximum number of commands in a request."""
 LISTEN_SECONDS_MAX: Final = 10
 BODY_SECONDS_MAX: Final = 30.0
-"""How long a body may take to come."""
+"""Timeout for receiving a request body."""
 
 _READER: Final = b"of the dashboard"
 _READING: Final = Permissions(
@@ -57,7 +57,7 @@ _READING: Final = Permissions(
     (b"~*",),
     (b"*",),
 )
-"""What a dashboard may do that only reads."""
+"""The permissions of a read-only dashboard."""
 _MEMBER_CHANGES: Final = (
     b"RAFT ADD id peers clients".split(),
     b"RAFT REPLACE old id peers clients".split(),
@@ -77,11 +77,11 @@ class _Batch(msgspec.Struct, forbid_unknown_fields=True):
     commands: list[list[str]]
     database: int = 0
     listen_seconds: Annotated[float, msgspec.Meta(ge=0, le=LISTEN_SECONDS_MAX)] = 0
-    """To hear for so long what a command such as MONITOR tells."""
+    """How long to collect the output of a streaming command such as MONITOR."""
 
 
 class Console:
-    """What the dashboard of one node may do."""
+    """Serves the dashboard's login and command endpoints on one node."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class Console:
         *,
         reads_only: bool = False,
     ) -> None:
-        """`own_names` are hosts by which browsers may call this node; addresses always are."""
+        """`own_names` are the host names accepted in the Host header; IP addresses are always accepted."""
         self._registry = registry
         self._access = access
         self._own_names = {"localhost", *map(str.lower, own_names)}
@@ -100,22 +100,22 @@ class Console:
             asyncio.get_running_loop().time,
             lambda user: () if access.logins is None else access.logins.accounts.hashes(user),
         )
-        # A browser sends the cookies of a host to all its ports, and each may be a node.
+        # Browsers send a host's cookies to all of its ports, so each node needs its own cookie name.
         self._cookie = f"balsadb-{secrets.token_hex(4)}"
         self._words = msgspec.json.encode(_describe_commands())
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
-        """Answer its requests."""
+        """Register the console's endpoints."""
         router.add_get("/session", self._tell_session, allow_head=False)
         router.add_post("/login", self._log_in)
         router.add_post("/logout", self._log_out)
         router.add_get("/commands", self._list_commands, allow_head=False)
         router.add_post("/commands", self._run)
 
-    # ------------------------------------------------------------------- who asks
+    # --------------------------------------------------------------- authentication
 
     def find_user(self, request: web.Request) -> Identity | None:
-        """Return who has sent a request; None: the sender has to log in."""
+        """Return the user who sent a request, or None if a login is required."""
         logins = self._access.logins
         if logins is None or not self._access.asks:
             return DEFAULT, 0
@@ -123,9 +123,10 @@ class Console:
         return None if who is None or logins.accounts.identify(who[0]) != who else who
 
     def refuse_foreign(self, request: web.Request) -> str | None:
-        """Say why a request can't come from this node's own page, or None."""
+        """Return why a request is rejected as cross-origin or untrusted, or None if it is accepted."""
         site, origin = request.headers.get("Sec-Fetch-Site"), request.headers.get("Origin")
-        # Not `request.host`: without this header older versions of aiohttp ask the DNS, and the node waits.
+        # Not `request.host`: without this header older versions of aiohttp make a DNS lookup, which blocks
+        # the event loop.
         host = request.headers.get("Host", "")
         if site is not None:
             if site != "same-origin":
@@ -141,10 +142,10 @@ class Console:
     def judge_download(
         self, request: web.Request, argv: Sequence[bytes]
     ) -> web.Response | Callable[[], ErrorReply | None]:
-        """Return what tells at any moment why the sender may not do what `argv` calls it, or None.
+        """Return a repeatable permission check for `argv`, or the response that rejects the download.
 
-        Or return what to answer instead. It is a link of this node's own page that leads here, and that can't
-        send our header: so a browser has to say where it stands, or to have the cookie.
+        A download starts from a link, which can't send `OWN_HEADER`. So the browser must send either
+        Sec-Fetch-Site or the session cookie.
         """
         reason = self.refuse_foreign(request)
         if reason is None and not self._access.asks and "Sec-Fetch-Site" not in request.headers:
@@ -182,7 +183,7 @@ class Console:
         return _json(msgspec.json.encode(told))
 
     def _member_changes(self, who: Identity) -> list[str]:
-        """Return the changes of the members that the page offers a user."""
+        """Return the membership changes that the dashboard offers to this user."""
         logins = self._access.logins
         return [
             argv[1].decode()
@@ -227,7 +228,7 @@ class Console:
 
     async def _run(self, request: web.Request) -> web.Response:
         if self.find_user(request) is None:
-            return refuse(NO_CREDENTIALS, {})  # a long body takes the node a while
+            return refuse(NO_CREDENTIALS, {})  # before parsing, which is slow for a large body
         asked = await self._read(request, _Batch, COMMANDS_BYTES_MAX)
         if isinstance(asked, web.Response):
             return asked
@@ -260,7 +261,7 @@ class Console:
         return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
 
     def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> ErrorReply | None:
-        """Say what the port forbids before the user's rights are asked at each command, or None."""
+        """Apply the checks that precede the per-command ACL check; return an error reply or None."""
         logins = self._access.logins
         if database and logins is not None:
             select = [b"SELECT", b"%d" % database]
@@ -270,7 +271,7 @@ class Console:
         return next((refusal for refusal in refusals if refusal is not None), None)
 
     async def _read(self, request: web.Request, kind: type[_T], size_max: int) -> _T | web.Response:
-        """Return the JSON of a request by this node's own page, or what to answer instead."""
+        """Return the decoded JSON body of a same-origin request, or an error response."""
         if OWN_HEADER not in request.headers or request.content_type != "application/json":
             return web.Response(text=f"send JSON, with a header {OWN_HEADER}", status=403)
         if (reason := self.refuse_foreign(request)) is not None:
@@ -291,9 +292,9 @@ class Console:
 
 
 def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
-    """Say why a dashboard that only reads may not run a command, or None."""
+    """Return an error reply if a read-only dashboard may not run the command, else None."""
     name = b"|".join(argv[:2]).upper()
-    if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):  # which go with the right to CONFIG GET
+    if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):  # which the permission for CONFIG GET would allow
         return no_permission(_READER, name)
     return _READING.refuse(argv)
 
@@ -303,13 +304,13 @@ def _json(body: bytes) -> web.Response:
 
 
 def _end(request: web.Request, which: str) -> in_process.Endpoint:
-    """Return the address of an end of the connection that a request came by."""
+    """Return the local or remote address of a request's connection."""
     found = None if request.transport is None else request.transport.get_extra_info(which)
     return (str(found[0]), int(found[1])) if isinstance(found, tuple) else ("", 0)
 
 
 def _describe_commands() -> list[tuple[str, str, str, list[tuple[str, str]]]]:
-    """Return of each command its name, arguments and meaning, and of its subcommands name and meaning."""
+    """Return each command's name, syntax and summary, and the names and summaries of its subcommands."""
     return [
         (
             command.name.decode(),

@@ -1,7 +1,7 @@
-"""Where the HTTP port is when `--http-listen` does not say.
+"""Chooses the HTTP address when `--http-listen` is not given.
 
-Backups and monitoring need the port, so a node has one. But no one has asked for it: it must not keep a node
-from starting, nor give data to anyone who gets none at the client port.
+Backups and monitoring need the port, so it is open by default. Since the operator did not ask for it, it must
+neither prevent startup nor expose data to anyone whom the client port would refuse.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from balsadb.server.config import ServeConfig
 from balsadb.util.address import format_address, parse_address
 
 ABOVE_CLIENTS: Final = 2000
-"""How far the port is above that of the clients: 9001 goes with 7001."""
+"""Offset of the default HTTP port from the client port: 7001 gives 9001."""
 PORT_MAX: Final = 65_535
 SPARE_PORTS: Final = 3
-"""Ports of the system's choice that are tried when the usual one can't be had."""
+"""Number of ephemeral ports to try when the default port is taken."""
 
 
 def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
@@ -39,12 +39,12 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
 
 
 def _host(config: ServeConfig) -> str | None:
-    """Return where the port can be guarded as well as that of the clients is; None: nowhere."""
+    """Return a host on which the port is as well protected as the client port, or None."""
     host, _ = parse_address(config.listen)
     if protection.is_exposed(config.listen):
-        # Without authentication a firewall is all the protection, and it may not know of this port.
+        # Without authentication only a firewall protects the node, and it may not cover this port.
         return host if protection.knows_clients(config) else "127.0.0.1"
-    # On loopback the port speaks no TLS, so it could not ask for the certificate that clients have to show.
+    # On loopback the port has no TLS, so it could not enforce the required client certificate.
     return None if config.client_certificates == "yes" else host
 
 

@@ -3,9 +3,9 @@
     event: history    data: samples of the last minutes, once at the beginning
     event: status     data: /status, and in `samples` the newest seconds
 
-The event is made once for all streams. Without readers no event is made. A reader that does not keep up is
-dropped, and with one reader too many the oldest one of the address that has the most; its browser reconnects.
-So no number of open pages keeps another one out.
+Each event is encoded once for all streams, and only if there are readers. A slow reader is dropped. At the
+stream limit, the oldest stream of the address with the most streams is closed, and its browser reconnects; so
+many open pages can't lock out a new one.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.introspection import Introspection
 
 STREAMS_MAX: Final = 8
-"""Readers at once; one more takes the place of another."""
+"""Maximum number of concurrent streams; a new one beyond it evicts another."""
 QUEUE_MAX: Final = 5
-"""Events that wait for one reader; with one more it is dropped."""
+"""Maximum number of queued events per reader; a reader that exceeds it is dropped."""
 PERIOD_SECONDS: Final = 1.0
 SAMPLES: Final = 3
 """Samples in one event, so that a reader misses none."""
@@ -40,7 +40,7 @@ _HEADERS: Final = {
 
 
 class _Stream:
-    """One reader."""
+    """The event queue and connection of one reader."""
 
     __slots__ = ("host", "pieces", "transport")
 

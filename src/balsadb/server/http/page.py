@@ -1,4 +1,4 @@
-"""The dashboard's files, with a policy that lets them load and run nothing but each other."""
+"""The dashboard's static files, served with a Content Security Policy that allows only these files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Page:
     """All files by the paths at which they are served, each with its headers."""
 
     def __init__(self) -> None:
-        """Read them."""
+        """Load the files from the package."""
         self.files: dict[str, tuple[bytes, Mapping[str, str]]] = {}
         for file in resources.files(__package__).joinpath(FOLDER).iterdir():
             kind = TYPES.get(file.name.rpartition(".")[2])

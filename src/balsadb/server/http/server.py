@@ -1,13 +1,12 @@
-"""The HTTP port: health, for load balancers, orchestrators and people with curl; figures; backups.
+"""The HTTP port: health checks, metrics, backups and the dashboard.
 
 `/livez` answers 200 as long as the process runs its loop. `/readyz` answers 200 when this node can serve and
-503 with one sentence when it can not. `/metrics` is for Prometheus, `/status` for programs (JSON), `/` for
-people: a page that follows `/events`. `POST /backup` answers the whole state, for `balsadb backup`. The
-page's commands are in `console.py`.
+503 with the reason otherwise. `/metrics` is for Prometheus, `/status` for programs (JSON), `/` for people: a
+page that follows `/events`. `POST /backup` streams a snapshot, for `balsadb backup`. The page's commands are
+in `console.py`.
 
-Where clients need a password, `/backup` and the commands do, too. The others never do: they show figures of
-the node and where the servers are, no key, value or client, and load balancers and Prometheus must get at
-them.
+Where clients need a password, `/backup` and the commands do, too. The others never do: they show metrics and
+server addresses but no keys, values or clients, and load balancers and Prometheus must reach them.
 
 Everything else is 404. aiohttp takes a quarter of a second to import, so only a server imports this module.
 """
@@ -40,20 +39,20 @@ from balsadb.server.tls.listener import TlsListener
 from balsadb.util.address import format_address
 
 BODY_BYTES_MAX: Final = 1024
-"""No request here has a body; this is what one may have before it is refused."""
+"""Maximum size of a request body. The console's endpoints apply their own limits."""
 LINE_BYTES_MAX: Final = 2048
 """Longest request line and longest header."""
 KEEPALIVE_S: Final = 15.0
 """How long an idle connection stays open after a response."""
 SHUTDOWN_S: Final = 1.0
-"""How long a stop waits for responses under way."""
+"""How long shutdown waits for responses in progress."""
 STALLED_S: Final = 30.0
-"""A client that takes nothing of its answer for this long is given up."""
+"""A client that reads nothing of its response for this long is disconnected."""
 BACKLOG: Final = 64
 """Connections waiting to be accepted."""
 
 Readiness: TypeAlias = Callable[[], str | None]
-"""Returns None when the node can serve, else one sentence that says why not."""
+"""Returns None if the node can serve, otherwise the reason why it can't."""
 
 _READY: Final[web.AppKey[Readiness]] = web.AppKey("ready")
 _BACKUPS: Final[web.AppKey[Backups]] = web.AppKey("backups")
@@ -65,7 +64,7 @@ _CONSOLE: Final[web.AppKey[Console]] = web.AppKey("console")
 _PAGE: Final[web.AppKey[Page]] = web.AppKey("page")
 
 BACKUP: Final = (b"RAFT", b"BACKUP")
-"""What it is called to fetch a backup, where it is asked whether a user may."""
+"""The command whose ACL permission a user needs to fetch a backup."""
 
 _FIGURES_HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
 
@@ -79,7 +78,7 @@ def create_app(
 ) -> web.Application:
     """Return the application.
 
-    `ready` is asked at every request to /readyz, `backups` gives the state, `introspection` all the figures.
+    `ready` is called for every request to /readyz, `backups` provides snapshots, `introspection` the metrics.
     `access` says who may have a backup; without it every caller may. `console` runs the dashboard's commands.
     """
     app = web.Application(client_max_size=BODY_BYTES_MAX)
@@ -133,7 +132,7 @@ class _Site(web.BaseSite):
 
     @property
     def name(self) -> str:
-        """Say where it listens."""
+        """The listening address."""
         return format_address(self._host, self._port)
 
     async def start(self) -> None:
@@ -160,15 +159,14 @@ class _Site(web.BaseSite):
         await super().stop()
 
     def _accept(self) -> web.RequestHandler:
-        """Make room for a connection: a health check must get through, however many connections others leave
-        open."""
+        """Accept a connection, evicting the oldest at the limit so that health checks always get through."""
         server = self._runner.server
         assert server is not None
         for one in server.connections[: len(server.connections) - self._connections_max + 1]:
             transport = one.transport
             one.force_close()
             if transport is not None:
-                transport.abort()  # a client that does not read its answers would keep its place for ever
+                transport.abort()  # close() waits forever for a client that does not read
         return server()
 
 
@@ -181,8 +179,8 @@ async def start(
 ) -> web.AppRunner:
     """Listen on `host:port` (port 0: any free one, see `runner.addresses`), by TLS with `certificates`.
 
-    One more than `connections_max` connections closes the oldest. Raises UsageError with a sentence when
-    listening can't be done.
+    Beyond `connections_max` connections the oldest is closed. Raises UsageError if the address can't be
+    bound.
     """
     runner = web.AppRunner(
         app,
@@ -192,7 +190,7 @@ async def start(
         max_line_size=LINE_BYTES_MAX,
         max_field_size=LINE_BYTES_MAX,
         shutdown_timeout=SHUTDOWN_S,
-        auto_decompress=False,  # little may become much (bad input 45)
+        auto_decompress=False,  # no decompression bombs (bad input 45)
     )
     await runner.setup()
     try:
@@ -229,7 +227,7 @@ async def _ready(request: web.Request) -> web.Response:
 
 async def _backup(request: web.Request) -> web.StreamResponse:
     if "Origin" in request.headers:
-        # Browsers say where a POST comes from. A web page must not get at the data by way of its visitor.
+        # Browsers send Origin with every POST. A web page must not reach the data through its visitor.
         return web.Response(text="backups are not given to browsers", status=403)
     access = request.app[_ACCESS]
     refuse = await access.log_in(request, BACKUP)
@@ -257,13 +255,13 @@ async def _send(
     refuse: Callable[[], ErrorReply | None],
     headers: Mapping[str, str],
 ) -> web.StreamResponse:
-    """Send a backup; `refuse` tells at any moment why the sender may not have it, or None."""
+    """Stream a backup. `refuse` is called before each chunk, so a revoked permission ends the download."""
     try:
         try:
             piece = await anext(stream)
         except Unavailable as error:
             return web.Response(text=str(error), status=503)
-        if (refusal := refuse()) is not None:  # a state may take a minute to be written
+        if (refusal := refuse()) is not None:  # check again: the checkpoint may have taken a minute
             return refuse_caller(refusal)
         response = web.StreamResponse(headers={"Content-Type": "application/octet-stream", **headers})
         await response.prepare(request)
@@ -271,11 +269,11 @@ async def _send(
             await _write(response, piece)
             async for piece in stream:
                 if refuse() is not None:
-                    raise Unavailable("the right to it was taken away")
+                    raise Unavailable("the permission was revoked")
                 await _write(response, piece)
             await response.write_eof()
         except (Unavailable, OSError, TimeoutError):
-            # Half of a state is none: the client sees that the answer has no end.
+            # A partial snapshot is useless; aborting lets the client see that the response is truncated.
             if request.transport is not None:
                 request.transport.abort()
         return response

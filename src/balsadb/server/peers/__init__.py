@@ -1,1 +1,1 @@
-"""The other nodes: connections to them, admission, and states that are sent."""
+"""Communication with other nodes: connections, admission and snapshot transfers."""

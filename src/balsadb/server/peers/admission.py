@@ -28,7 +28,7 @@ from balsadb.wire.frame import PROTOCOL_VERSION, CommandFailed, Hello, Welcome
 from balsadb.wire.handshake import MESSAGES
 
 IDENTITIES_MAX = 1024
-"""Nodes whose hellos are remembered; one that the log does not know is not, past this."""
+"""Limit on remembered hellos; beyond it, nodes that the log does not know are not recorded."""
 
 
 ONE_ALONE = (
@@ -38,7 +38,7 @@ ONE_ALONE = (
 
 
 class Admission:
-    """Decides on hellos, and keeps what they teach in `META`."""
+    """Accepts or refuses peer handshakes, and records the peers' identities in `META`."""
 
     def __init__(
         self, replica: Replica, directory: DataDirectory, cluster_digest: bytes, peer_address: str = ""
@@ -53,7 +53,7 @@ class Admission:
         self._process = secrets.token_bytes(16)
         self.copies = Copies()
         self.on_doubt: Callable[[NodeId], None] = _ignore
-        """Is called to have the connection to a node made anew."""
+        """Called to reconnect to a node that may be running twice."""
         self._update_eligibility()
 
     def hello(self, target: NodeId, purpose: int = MESSAGES) -> Hello:
@@ -78,8 +78,8 @@ class Admission:
     def answer(self, hello: Hello) -> Welcome | CommandFailed:
         """Decide on the hello of a node that has connected to us."""
         if hello.cluster_id in self._replica.configuration.former:
-            # Whatever else may be wrong with it. It is told that it is out: two of the old cluster could be
-            # a majority of it, and serve clients what counts no more (rule M4).
+            # Rule M4: this comes before all other checks, so that the node learns that it is out. Two nodes
+            # of the old cluster could otherwise form a majority and serve obsolete data.
             return CommandFailed(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
         reason = self._objection(hello)
         if reason is not None:
@@ -105,7 +105,7 @@ class Admission:
         )
 
     def welcomed(self, target: NodeId, welcome: Welcome) -> str | None:
-        """Take the answer of `target` to our hello; returns why the connection must not be used."""
+        """Handle `target`'s answer to our hello; return why the connection is unusable, or None."""
         if welcome.node_id != target:
             return (
                 f"node {welcome.node_id} answers at the address of node {target}; correct --cluster or --dial"
@@ -123,9 +123,9 @@ class Admission:
         return reason
 
     def refused(self, refusal: CommandFailed) -> str:
-        """Take a refusal of our hello; returns its reason.
+        """Handle a refusal of our hello, and return its reason.
 
-        A removed node falls silent (rule M1), and a copy of a node ends (rule W5).
+        A removed node falls silent (rule M1), and a duplicate process exits (rule W5).
         """
         if refusal.copy:
             stop_process(f"{refusal.reason}. {ONE_ALONE}")
@@ -134,17 +134,17 @@ class Admission:
         return refusal.reason
 
     def configuration_changed(self) -> None:
-        """Write the cluster id that the log has brought into `META`, once; see whether this node may vote."""
+        """Update this node's eligibility to vote, and save the cluster id in `META` once it is known."""
         self._update_eligibility()
         cluster_id = self._replica.configuration.cluster_id
         if cluster_id and cluster_id != self._directory.meta.cluster_id:
             self._write_meta(msgspec.structs.replace(self._directory.meta, cluster_id=cluster_id))
 
     def older_member(self) -> NodeId | None:
-        """Return a member that is known not to read batches with users, or None (rule S4).
+        """Return a member that is known to be too old for batches with ACL users, or None (rule S4).
 
-        One that was not there since our start may be another. It stops at the first of these entries, with a
-        sentence, and goes on there as soon as it is upgraded.
+        A member that has not connected since our start may be too old as well. It stops with an error message
+        at the first such entry, and resumes there once it is upgraded.
         """
         members = self._replica.configuration.everyone()
         return next((node for node in members if self._replica.levels.get(node, USERS) < USERS), None)
@@ -193,8 +193,8 @@ class Admission:
             )
         named = hello.cluster_id and self._cluster_id()
         if not named and hello.cluster_digest != self._cluster_digest:
-            # Also when just one of them is without a name: it may be a restored node (rule M4) at the address
-            # of one of the old cluster, and neither must even note that it met the other.
+            # Also checked if only one of the two lacks a cluster id: it may be a restored node (rule M4) at
+            # the address of a node of the old cluster, and neither may record that it met the other.
             return (
                 "the --cluster texts of the two nodes differ, or the backups that they were restored from; "
                 "both must be the same on every node"
@@ -216,11 +216,11 @@ class Admission:
         return None
 
     def _meet(self, node: NodeId, store_id: bytes, client_address: str) -> str | None:
-        """Check a node's directory against the log and against what we met before; note it durably."""
+        """Check a node's store id against the log and `META`, and record it durably."""
         configuration = self._replica.node.configuration
         if self._cluster_id() and configuration.member(node) is None and node not in self._replica.node.gone:
-            # rule M1: it names our cluster, and our log may lag. As a voter it must be heard, or we could
-            # keep it from ever being elected. Nodes that know it decide what it may do.
+            # Rule M1: the node has our cluster id, and our log may be lagging. If it is a voter we must hear
+            # it, or we could keep it from ever being elected. The nodes that know it decide what it may do.
             if len(self._replica.identities) < IDENTITIES_MAX:
                 self._replica.identities[node] = (store_id, client_address)
             return None
@@ -230,7 +230,7 @@ class Admission:
         meta = self._directory.meta
         met = meta.met.get(node)
         if met is None:
-            # On disk before we say that we never met another one: after a restart we still know.
+            # Make this durable before we reply that we never met another directory under this id.
             self._write_meta(msgspec.structs.replace(meta, met={**meta.met, node: store_id}))
         elif met != store_id:
             return (
@@ -241,7 +241,7 @@ class Admission:
         return None
 
     def _write_meta(self, meta: Meta) -> None:
-        """Replace `META`, or stop: a node whose disk fails goes on with nothing (rule W4)."""
+        """Replace `META`, or stop the process: a node must not continue after a disk failure (rule W4)."""
         try:
             self._directory.update_meta(meta)
         except StorageError as error:
@@ -274,4 +274,4 @@ class Admission:
 
 
 def _ignore(_: NodeId) -> None:
-    """Stand in until there are connections."""
+    """Do nothing; the default callback until the connections exist."""

@@ -1,4 +1,4 @@
-"""Connections that are made for one purpose: to send the state, or to prove who this node is."""
+"""One-off peer connections: to send a snapshot, or to authenticate this node before it joins."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ from balsadb.wire.frame import CommandFailed, Proof, encode_handshake
 from balsadb.wire.handshake import STATE
 
 PROBE_SECONDS: Final = 5
-"""A silent connection is probed after this and as often. While a follower installs nothing is sent to it, and
-one that loses power then would be waited for in vain."""
+"""TCP keepalive idle time and interval.
+
+The connection is idle while a follower installs a snapshot; without probes the sender would not notice that
+the follower lost power.
+"""
 
 
 class Calls:
-    """Calls other servers, beside the connections that carry Raft's messages."""
+    """Opens connections to other servers, separate from those that carry Raft messages."""
 
     def __init__(
         self, admission: Admission, addresses: Mapping[NodeId, tuple[str, int]], trust: PeerTrust
@@ -35,7 +38,7 @@ class Calls:
 
     @contextlib.asynccontextmanager
     async def call(self, node: NodeId) -> AsyncIterator[Line]:
-        """Connect to another server, which has let this node in."""
+        """Connect to another server and complete the handshake."""
         host, port = self._addresses.get(node, ("", 0))
         if not host:
             raise ProtocolError("it is not a member any more")
@@ -53,7 +56,7 @@ class Calls:
             writer.close()
 
     async def _greet(self, node: NodeId, line: Line, writer: asyncio.StreamWriter) -> None:
-        """Introduce this node and be accepted. Raises ProtocolError."""
+        """Run the handshake. Raises ProtocolError if it is refused."""
         introduction = Introduction(self._trust, self._admission.hello(node, STATE))
         writer.write(encode_handshake(introduction.hello))
         answer = introduction.take(await line.receive(STEP_SECONDS_MAX))
@@ -66,7 +69,7 @@ class Calls:
         line.decoder.expect_transfer()
 
     async def introduce(self) -> None:
-        """Prove this node's identity to any other server. Raises the refusal of the last one."""
+        """Authenticate to any one other server. If all fail, raise the last error."""
         failure: Exception = ProtocolError("no other server is known")
         for node in list(self._addresses):
             try:

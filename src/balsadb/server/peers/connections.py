@@ -4,8 +4,8 @@ Each node dials every other one and sends over its own connection; what the othe
 connection that the other dialled. So a connection has one direction, and the loss of the one that carries
 the leader's messages says at once that the leader's process is gone (rule M3).
 
-Sending never waits: when a connection is down or full, messages are dropped, because Raft and the origins
-of proposals send again what matters (rule B1). Receiving never stops.
+Sending never blocks: when a connection is down or full, messages are dropped, because Raft and the origins of
+proposals retransmit what is needed (rule B1). Receiving never stops.
 """
 
 from __future__ import annotations
@@ -45,19 +45,22 @@ from balsadb.wire.transfer import Transfer
 OUTBOX_BYTES_MAX: Final = 32 * 1024 * 1024
 """Unsent bytes to one peer; past it messages to it are dropped."""
 STRANGERS_MAX: Final = 32
-"""Inbound connections at once besides two for each peer. Past it the oldest one without a hello is closed, or
-else the newest: strangers may neither use up the open files nor keep members out."""
+"""Inbound connections allowed beyond two per peer.
+
+At the limit the oldest one without a hello is closed, or else the newest: unauthenticated connections must
+neither exhaust descriptors nor lock out members.
+"""
 BACKLOG: Final = 128
 """Connections waiting to be accepted."""
 CONNECT_SECONDS_MAX: Final = 2.0
-"""An attempt to connect is given up after this and made anew; the kernel waits longer from try to try."""
+"""Connect timeout. Starting over is faster than the kernel's exponential backoff."""
 UNACKNOWLEDGED_MS_MAX: Final = 2_000
-"""A connection is given up, and made anew, when what was sent on it is not acknowledged for this long."""
+"""A connection is closed and reopened when sent data stays unacknowledged for this long."""
 HELLO_SECONDS_MAX: Final = 5.0
 """A connection without a finished handshake is closed after this."""
 REDIAL_SECONDS_MIN: Final = 0.02
 REDIAL_SECONDS_MAX: Final = 0.25
-"""Pause between attempts to reach a peer; doubles from the least to the greatest."""
+"""Backoff between attempts to reach a peer; doubles from the minimum to the maximum."""
 REFUSED_SECONDS: Final = 1.0
 """Pause after a peer has refused us."""
 FAREWELL_SECONDS: Final = 2.0
@@ -80,7 +83,7 @@ class _Outbound(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
 
     def greet(self) -> None:
-        """Say hello, now that certificates have proved the other side."""
+        """Send the hello, after the peer's certificate has been verified."""
         assert self.transport is not None
         self.transport.write(encode_handshake(self._introduction.hello))
 
@@ -107,10 +110,10 @@ class _Outbound(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         if not self.answer.done():
-            # In TLS 1.3 it is only now that one learns that the other side does not take one's certificate.
+            # With TLS 1.3, a rejected client certificate only shows when the connection closes.
             broken = exc if isinstance(exc, ssl.SSLError) else None
             self.answer.set_exception(broken or ConnectionResetError("closed before an answer"))
-            self.answer.exception()  # read by the dialler, or never
+            self.answer.exception()  # mark it as retrieved, since the dialler may never await it
         if not self.closed.done():
             self.closed.set_result(None)
 
@@ -127,7 +130,7 @@ class _Inbound(asyncio.Protocol):
         self.node: NodeId = 0
         """The node at the other end; 0 before its hello was accepted."""
         self._inbox: Inbox | None = None
-        """Takes the frames of a transfer, when this is one."""
+        """Receives the frames if this connection carries a snapshot."""
 
     @property
     def greeted(self) -> bool:
@@ -176,7 +179,7 @@ class _Inbound(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         if hello.purpose == STATE:
-            # A connection for one state; its loss says nothing about the leader's process.
+            # A snapshot connection; losing it says nothing about the leader's process.
             self._inbox = Inbox(self._peers.receiver, self.transport)
             self._decoder.expect_transfer()
             return
@@ -214,7 +217,7 @@ class Peers:
         """Connections that were made to us, the oldest first."""
         self.dropped_messages = 0
         self.connected: frozenset[NodeId] = frozenset()
-        """Peers that messages can be sent to now; another set after every change."""
+        """Peers that messages can be sent to now; replaced by a new set on every change."""
         self._book = book
         self._addresses = book.known
         """The address of each other member; changed by `follow`."""
@@ -246,7 +249,7 @@ class Peers:
         self.follow()
 
     def follow(self, *, alone: bool = False) -> None:
-        """Dial new members; let go of removed ones, a moment after they were told.
+        """Dial new members, and disconnect removed ones after a grace period.
 
         `alone`: this node itself was removed, and dials none.
         """
@@ -261,14 +264,14 @@ class Peers:
             loop.call_later(FAREWELL_SECONDS, self._let_go, node)
 
     def called_by(self, hello: Hello) -> None:
-        """Note that a node has reached us, so that we may reach it, too: it knows us.
+        """Note an inbound hello, and dial that node back at once.
 
         A node whose log lags does not know every member yet, and must answer all the same (rule M1).
         """
         node = hello.node_id
         if self._book.called(node, hello.peer_address):
             self.follow(alone=self._alone)
-        # The task that dials it may not have begun yet; it must not wait for a call that has come.
+        # The dialling task may not have started yet, and must not miss this wake-up.
         self._nudges.setdefault(node, asyncio.Event()).set()
 
     def _let_go(self, node: NodeId) -> None:
@@ -296,19 +299,19 @@ class Peers:
                 transport.abort()
 
     def replace(self, newest: _Inbound) -> None:
-        """Close what is left of earlier connections of the same node, whose end may never be heard of."""
+        """Close earlier connections from the same node, which may be half-open."""
         for other in list(self.inbound):
             if other is not newest and other.node == newest.node and other.transport is not None:
                 other.transport.abort()
 
     def _renew(self, node: NodeId) -> None:
-        """Call a node once more: another process calls in its name."""
+        """Reconnect to a node, because another process has connected under its id."""
         link = self._links.get(node)
         if link is not None:
             link.abort()
 
     def make_room(self) -> None:
-        """Close a connection when there is one too many."""
+        """Close one inbound connection if the limit is exceeded."""
         if len(self.inbound) > 2 * len(self._addresses) + STRANGERS_MAX:
             victim = next((peer for peer in self.inbound if not peer.greeted), list(self.inbound)[-1])
             if victim.transport is not None:
@@ -338,7 +341,7 @@ class Peers:
         nudge = self._nudges.setdefault(node, asyncio.Event())
         me, known = self.driver.replica.node.id, self.driver.replica.node.configuration
         if me not in known.everyone() and me not in known.removed:
-            await nudge.wait()  # a new node is let in only when it was added; then it is called
+            await nudge.wait()  # a new node is admitted only once it was added; then the others dial it
         while not self._stopping:  # also when something failed while this task was cancelled
             nudge.clear()
             try:
@@ -346,7 +349,7 @@ class Peers:
                 pause = REDIAL_SECONDS_MIN if reason is None else REFUSED_SECONDS
             except socket.gaierror as error:
                 nameless = f"the name in {self._where(node)} has no address"
-                # Name servers put it now this way, now that. It stays one trouble, and one line.
+                # Resolvers vary their error text; log the failure only once.
                 said = last_reason is not None and last_reason.startswith(nameless)
                 reason = last_reason if said else f"{nameless} ({error.strerror or error})"
                 pause = min(pause * 2, REDIAL_SECONDS_MAX)
@@ -359,16 +362,16 @@ class Peers:
                     REFUSED_SECONDS if isinstance(error, Untrusted) else min(pause * 2, REDIAL_SECONDS_MAX)
                 )
             except (OSError, TimeoutError):
-                # That a server does not answer is nothing new when it is down; no line for every attempt.
+                # Expected while the peer is down, so not logged for every attempt.
                 reason = last_reason
                 pause = min(pause * 2, REDIAL_SECONDS_MAX)
-            except Exception as error:  # whatever it is, without this task the node would stay alone
-                event_log.unexpected(f"the connection to node {node} failed and is made anew", error)
+            except Exception as error:  # this task must survive, or the peer is never dialled again
+                event_log.unexpected(f"the connection to node {node} failed and is retried", error)
                 reason, pause = last_reason, REFUSED_SECONDS
             if reason and reason != last_reason:
                 event_log.say("peer-unusable", "warning", peer=node, message=reason)
             last_reason = reason
-            # Not `asyncio.wait_for`: it forgets that it was cancelled when the nudge comes at the same time.
+            # Not `asyncio.wait_for`: it swallows a cancellation when the nudge comes at the same time.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await nudge.wait()

@@ -1,14 +1,14 @@
 """Noticing that a node runs twice, from a copy of its data directory (rule W5).
 
 Two processes with one identity could both vote in a term, and each would forget what the other has
-acknowledged. A process names itself by random bytes, and the node is the one that the others reach at its
-address. So another one that calls in its name is a copy when
+acknowledged. Each process has a random id, and the genuine one is the one that answers at the node's address.
+Another process that connects under the same node id is a duplicate if
 
-    its start was counted before, or not after that of the one that was reached; or
-    its start came later, and the one that was reached is still there when it is called once more
+    its boot counter is not greater than that of the genuine process; or
+    its boot counter is greater, but the genuine process still answers when it is dialled again
 
-A process that is certainly a copy is refused and ends. A new start of the node is let in within a moment,
-even before the end of the former process was noticed.
+A certain duplicate is refused and exits. A restarted node is admitted promptly, even before the exit of its
+previous process has been noticed.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from balsadb.raft.types import Millis, NodeId
 from balsadb.wire.handshake import Hello, Welcome
 
 REMEMBERED_MS: Final = 600_000
-"""How long it is told that a node runs twice, after a copy was sent away."""
+"""How long a node is reported as running twice after a duplicate was refused."""
 
 
 class Verdict(Enum):
-    """What a caller is, besides a member."""
+    """Whether a connecting process is the node itself or a duplicate."""
 
     NODE = 1
     UNSURE = 2
-    """The process that was reached before has to be called once more."""
+    """Undecided until the previously reached process has been dialled again."""
     COPY = 3
 
 
@@ -41,19 +41,22 @@ class _Process(msgspec.Struct):
     name: bytes
     connected: bool = True
     doubted: bytes = b""
-    """The process that has called in its name since it was reached last."""
+    """Id of another process that has connected as this node, and is suspected to be a duplicate."""
 
 
 class Copies:
-    """What this node knows of the processes of others."""
+    """Tracks which process runs each other node, to detect duplicates."""
 
     def __init__(self) -> None:
         self._reached: dict[NodeId, _Process] = {}
         self._found: dict[NodeId, Millis] = {}
-        """When a copy of a node was sent away last."""
+        """When a duplicate of each node was last refused."""
 
     def reached(self, node: NodeId, welcome: Welcome) -> None:
-        """Note the process that answers at a node's address; versions that don't name it are not judged."""
+        """Record the process that answers at a node's address.
+
+        Versions that send no process id are exempt from the check.
+        """
         if welcome.process:
             before = self._reached.get(node)
             same = before is not None and before.name == welcome.process
@@ -66,7 +69,7 @@ class Copies:
             self._reached[node].connected = False
 
     def judge(self, hello: Hello, now_ms: Millis) -> Verdict:
-        """Judge a caller."""
+        """Decide whether the sender of a hello is the node itself or a duplicate."""
         process = self._reached.get(hello.node_id)
         if process is None or hello.process in (b"", process.name):
             return Verdict.NODE
@@ -80,9 +83,9 @@ class Copies:
         return Verdict.COPY
 
     def boot_of(self, node: NodeId) -> int:
-        """Return which start of a node was reached last."""
+        """Return the boot counter of the process last reached at a node's address."""
         return self._reached[node].boot if node in self._reached else 0
 
     def found(self, now_ms: Millis) -> tuple[NodeId, ...]:
-        """Return the nodes that run twice, as far as this one has noticed lately."""
+        """Return the nodes that were recently found to run twice."""
         return tuple(sorted(n for n, at_ms in self._found.items() if now_ms - at_ms < REMEMBERED_MS))

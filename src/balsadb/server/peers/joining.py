@@ -1,4 +1,4 @@
-"""How a new server finds the cluster that it is to join, and asks to be taken in.
+"""How a new server finds its cluster and asks to be added.
 
 It has the client address of one server. As any client might, it asks there for the members, and, once it can
 be reached itself, to be added. Everything after that goes between the servers. Where clients need a password
@@ -30,18 +30,18 @@ from balsadb.util.tls import describe, is_spoken_at
 FIND_SECONDS_MAX = 10.0
 """How long a starting node looks for its cluster before it gives up."""
 ASK_SECONDS_MAX = 8.0
-"""How long one question may take: longer than a server takes to find the outcome of a change."""
+"""Timeout of one request; longer than a server needs to learn the outcome of a membership change."""
 CONNECT_SECONDS_MAX = 2.0
-"""How long of it an attempt to connect may take."""
+"""The part of that timeout which connecting may take."""
 PAUSE_SECONDS = 0.5
 REPLY_BYTES_MAX = 1024 * 1024
 
 
 class Found(msgspec.Struct, frozen=True):
-    """What a cluster says of itself."""
+    """The membership that the cluster to be joined reports."""
 
     configuration: Configuration
-    """Its members, as far as a client is told of them. The new node is not among them."""
+    """The members, as RAFT MEMBERS reports them, without the new node."""
     ever: tuple[NodeId, ...]
     """All ids that are or were members: every origin of a payload is among them (rule P5)."""
     servers: tuple[str, ...]
@@ -62,7 +62,7 @@ async def find(
         except (OSError, ProtocolError, TimeoutError) as error:
             if tls is None and isinstance(error, ProtocolError | ConnectionResetError):
                 await _check_plain(address)
-            # What a certificate lacks will not come by waiting.
+            # TLS errors are permanent, so they are not retried.
             if isinstance(error, SSLError) or asyncio.get_running_loop().time() >= deadline:
                 raise UsageError(f"--join {address}: no cluster is found there ({_why(error)})") from None
         await asyncio.sleep(PAUSE_SECONDS)
@@ -116,8 +116,8 @@ async def ask_in(
 ) -> None:
     """Ask to be added, at one server after another, until this node finds itself among the members.
 
-    Before that it has to `introduce` itself to the other servers: one that lacks their secret, or a
-    certificate of their CA, must not get on the list of members by a client's password alone.
+    First the node must authenticate to a peer (`introduce`): one that lacks their secret, or a certificate of
+    their CA, must not get on the list of members by a client's password alone.
     """
     node = replica.node.id
     words = [b"RAFT", b"ADD", b"%d" % node, peer_address.encode(), client_address.encode()]
@@ -179,7 +179,7 @@ async def ask(
 
 
 def _check_login(address: str, refusal: ErrorReply) -> None:
-    """Raise UsageError where only another password helps."""
+    """Raise UsageError for authentication errors, which a retry can't fix."""
     if refusal.text.startswith((b"NOAUTH", b"WRONGPASS", b"ERR AUTH ")):
         raise UsageError(
             f"{address} says {_text(refusal.text)} Start this node with the --password-file of the others"

@@ -1,11 +1,11 @@
-"""From the host of an address to a connection: names are looked up anew for every attempt.
+"""Name resolution for peer connections: a host name is resolved again for every attempt.
 
-A machine that is started again may have another address, and all machines of a cluster at the same time. So
-what the members are known by is a name, and nothing here remembers what a name meant.
+A restarted machine may have a new IP address, and so may all machines of a cluster at once. Members are
+therefore known by name, and results are never cached.
 
-The system's resolver blocks, for up to half a minute when no name server answers. Each lookup has a thread of
-its own, so that it keeps neither the event loop nor the worker threads, which read the disk, from their work;
-and there is at most one for each name, however often it is asked for meanwhile.
+The system resolver blocks, for up to half a minute if no name server answers. Each lookup gets its own
+thread, so that it stalls neither the event loop nor the worker threads that read the disk. Concurrent lookups
+of one name share a thread.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_ip_address, is_loopback, parse_address
 
 LOOKUP_SECONDS_MAX = 2.0
-"""An attempt waits this long for the addresses of a name. The lookup goes on; the next attempt joins it."""
+"""How long an attempt waits for a lookup. The lookup continues, and the next attempt joins it."""
 ADDRESSES_MAX = 8
 """Addresses of one name that are tried in one attempt."""
 ADDRESS_SECONDS_MIN = 0.5
-"""What each of them gets, at least, however many share the time of an attempt."""
+"""Minimum connect timeout per address, however many addresses share the attempt's time."""
 
 START_SECONDS_MAX = 60.0
-"""How long a start waits for a name in its settings: that of a new machine or pod may be published later."""
+"""How long startup waits for a configured name to resolve; DNS records of new pods may appear late."""
 START_PAUSE_SECONDS = 0.5
 
 Connected = TypeVar("Connected")
@@ -41,7 +41,7 @@ _lock = threading.Lock()
 async def connect(
     host: str, port: int, seconds: float, attempt: Callable[[str, int], Awaitable[Connected]]
 ) -> Connected:
-    """Return what `attempt` makes of the first address of `host` that it can connect to.
+    """Try `attempt` on each address of `host`, and return the first successful result.
 
     `seconds` are shared by the addresses, so that one that never answers does not keep the others from being
     tried. Raises OSError: `socket.gaierror` when the name has no address now, else why the last one failed.
@@ -59,7 +59,7 @@ async def connect(
 
 
 async def wait_for(flag: str, address: str) -> list[str]:
-    """Return the addresses of a host that this node is told at its start, as soon as it has any.
+    """Wait until a configured host name resolves, and return its addresses.
 
     Raises UsageError when it has none in time.
     """
@@ -79,7 +79,7 @@ async def wait_for(flag: str, address: str) -> list[str]:
 
 
 async def wait_for_own(flag: str, address: str) -> None:
-    """Wait for the name at which this node listens, and tell when only this machine can reach it there."""
+    """Wait until this node's listen address resolves, and warn if it resolves only to loopback."""
     found = [(one, 0) for one in await wait_for(flag, address)]
     if not is_loopback([parse_address(address)]) and is_loopback(found):
         event_log.caution(
@@ -93,14 +93,14 @@ async def find(host: str) -> list[str]:
         return [host]
     try:
         async with asyncio.timeout(LOOKUP_SECONDS_MAX):
-            # Several attempts may share the lookup. It runs, so the end of one of them does not cancel it.
+            # Attempts may share the lookup. Its future is already running, so one timeout can't cancel it.
             return await asyncio.wrap_future(_look_up(host))
     except TimeoutError:
         raise socket.gaierror(socket.EAI_AGAIN, "no name server answers in time") from None
 
 
 def _look_up(host: str) -> Future[list[str]]:
-    """Begin a lookup, or join the one that is under way."""
+    """Start a lookup, or join the one in progress."""
     with _lock:
         lookup = _under_way.get(host)
         if lookup is None:
@@ -119,9 +119,9 @@ def _ask(host: str, lookup: Future[list[str]]) -> None:
         failure = None if addresses else socket.gaierror(socket.EAI_NONAME, "the name has no address")
     except OSError as error:
         failure = error
-    except Exception as error:  # what no name can look like, such as a part of more than 63 characters
+    except Exception as error:  # an invalid name, such as a label of more than 63 characters
         failure = socket.gaierror(socket.EAI_NONAME, str(error))
-    # Later callers get a lookup of their own: the answer may be as old as this one's beginning.
+    # Later callers start a new lookup, since this result may be as old as the start of this one.
     with _lock:
         del _under_way[host]
     if failure is None:

@@ -1,7 +1,7 @@
-"""When each other member was last known to be there, as far as one node can tell.
+"""When this node last saw each other member.
 
-A leader hears every member several times a second. Any other node hears the leader; of the rest it only
-knows whether its connection to them stands.
+A leader hears every member several times a second. Any other node hears the leader; of the rest it only knows
+whether it is connected to them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from balsadb.raft.types import Millis, NodeId
 
 
 class Reach:
-    """Remembers when the other nodes were connected. Updated once a second, and with each question."""
+    """Records when the other nodes were last connected. Updated once a second and on every query."""
 
     def __init__(self, core: Core, connected: Callable[[], Set[NodeId]], tick_ms: Millis) -> None:
         """`connected` tells which other nodes this one has a connection to."""
@@ -36,7 +36,7 @@ class Reach:
             del self._seen[node]
 
     def silent_ms(self, now_ms: Millis) -> dict[NodeId, Millis | None]:
-        """Return for how long each other member was not known to be there; None: not since the start."""
+        """Return the time since each other member was last seen; None if not since startup."""
         self.look(now_ms)
         return {
             node: max(0, now_ms - self._seen[node]) if node in self._seen else None
@@ -45,7 +45,7 @@ class Reach:
         }
 
     def _ages(self) -> dict[NodeId, int]:
-        """Return how many ticks ago those were heard whose messages this node counts on."""
+        """Return the ticks since the last message from each follower, or, on a follower, from the leader."""
         state = self._core.state
         if isinstance(state, Leader):
             return {peer.id: self._core.now - peer.heard for peer in state.peers}

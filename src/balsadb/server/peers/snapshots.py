@@ -1,9 +1,8 @@
-"""Sending the state to nodes that need compacted entries or a repair, and taking it (rules C4, C5, S10).
+"""Snapshot transfers to and from nodes that need compacted entries or a repair (rules C4, C5, S10).
 
-A transfer has a connection of its own, so that heartbeats never wait behind it, and takes only a share of the
-time of disk and network: after each piece the sender rests for as long as the piece took. A connection that
-breaks is tried again and goes on where it was. The copy that is sent is made by hard links; it stays
-until the follower has it, or until it was not asked for in a while.
+A transfer has its own connection, so that heartbeats never queue behind it. It is throttled: after each chunk
+the sender sleeps for as long as the chunk took. After a broken connection it resumes where it stopped. The
+snapshot consists of hard links, and is kept until it is superseded or has been unused for a while.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from balsadb.wire.transfer import Chunk, Installed, Offer, Resume, Transfer
 ATTEMPTS = 5
 """Connections that are tried before a transfer counts as failed; Raft then asks for another one."""
 PAUSE_SECONDS = 0.5
-"""Pause between them."""
+"""Pause between connection attempts."""
 STEP_SECONDS_MAX = 10.0
 """A transfer without progress for this long has failed."""
 RECEIVE_SECONDS_MAX = 30.0
@@ -38,24 +37,24 @@ RECEIVE_SECONDS_MAX = 30.0
 INSTALL_SECONDS_MAX = 300.0
 """Time that a receiver has for checking and installing what it got."""
 REST_SECONDS_MAX = 0.1
-"""Longest rest after a piece."""
+"""Longest throttling pause after a chunk."""
 READ_BYTES = 64 * 1024
 KEEP_SECONDS = 600.0
-"""A copy that was not asked for in this time is removed."""
+"""A snapshot that has been unused for this long is removed."""
 
 
 class Line:
-    """Frames of one transfer on a stream."""
+    """Sends and receives the frames of one snapshot transfer."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.decoder = FrameDecoder(handshake=True)
         self._frames: deque[object] = deque()
-        """What has come and was not asked for yet."""
+        """Frames that were decoded but not yet consumed."""
         self._reader = reader
         self._writer = writer
 
     async def send(self, frame: Transfer) -> None:
-        """Send a frame once there is room for more."""
+        """Send a frame, and wait for the write buffer to drain."""
         if self._writer.is_closing():
             raise ConnectionResetError("the connection closed in the middle of a transfer")
         self._writer.write(encode_transfer(frame))
@@ -74,7 +73,7 @@ class Line:
 
 
 class SnapshotSender:
-    """Sends the state of this node to followers, each at most once at a time."""
+    """Sends snapshots to followers, at most one transfer per follower at a time."""
 
     def __init__(
         self,
@@ -85,7 +84,7 @@ class SnapshotSender:
         copy: Callable[[StateStore, Index], Outgoing],
         loop: asyncio.AbstractEventLoop,
     ) -> None:
-        """`call` connects to one of the other members, `copy` makes a copy of the state (in a thread)."""
+        """`call` connects to another member; `copy` creates a snapshot and runs in a thread."""
         self._driver = driver
         self._checkpoints = checkpoints
         self._members = members
@@ -94,22 +93,22 @@ class SnapshotSender:
         self._loop = loop
         self._tasks: dict[NodeId, asyncio.Task[None]] = {}
         self.progress: dict[NodeId, tuple[int, int]] = {}
-        """For each follower that is being sent the state: bytes that are there, bytes in all."""
+        """Bytes transferred and total bytes, for each follower that is being sent a snapshot."""
         self.sent_bytes = 0
-        """Bytes of states sent since the start."""
+        """Snapshot bytes sent since startup."""
         self._copy: Outgoing | None = None
-        """The newest copy."""
+        """The newest snapshot."""
         self._copied: StateStore | None = None
-        """Of which state it is: one that was replaced may have diverged."""
+        """The store that `_copy` was taken from. A store that has since been replaced may have diverged."""
         self._copies: dict[NodeId, Outgoing] = {}
-        """What each follower is being sent."""
+        """The snapshot that each follower is being sent."""
         self._copying = asyncio.Lock()
         self._forgetting: asyncio.TimerHandle | None = None
 
     def send(self, follower: NodeId, least: Index) -> None:
-        """Begin to send the state to a follower; the replica is told of the end.
+        """Start sending a snapshot to a follower; the replica is notified when the transfer ends.
 
-        A copy from before `least` is of no use to it. There is a newer state.
+        The snapshot's index must be at least `least`. The local state is already that recent.
         """
         if follower not in self._members:  # it was removed a moment ago
             self._driver.replica.snapshot_ended(follower, 0)
@@ -120,7 +119,7 @@ class SnapshotSender:
             )
 
     async def stop(self) -> None:
-        """Give all transfers up."""
+        """Cancel all transfers."""
         tasks = list(self._tasks.values())
         for task in tasks:
             task.cancel()
@@ -155,8 +154,8 @@ class SnapshotSender:
         except (LocalFault, OSError) as error:
             event_log.say("state-not-sent", "error", peer=follower, message=str(error))
         finally:
-            # However it ended: without a word Raft would wait for ever, and the log would stay.
-            self._tasks.pop(follower, None)  # first: it may want another one at once
+            # Always report the end, or Raft would wait forever and the log would never be compacted.
+            self._tasks.pop(follower, None)  # first: Raft may ask for another transfer at once
             self.progress.pop(follower, None)
             self._let_go(self._copies.pop(follower, None))
             self._driver.replica.snapshot_ended(follower, index)
@@ -164,7 +163,7 @@ class SnapshotSender:
             self._forget_later()
 
     async def _current_copy(self, follower: NodeId, least: Index) -> Outgoing:
-        """Return a copy behind which the log is still there, and keep it there (rule C5)."""
+        """Return a snapshot from which the log continues, and pin the log after it (rule C5)."""
         replica = self._driver.replica
         async with self._copying:
             copy = self._copy
@@ -173,8 +172,7 @@ class SnapshotSender:
                 self._copy, self._copied = None, self._checkpoints.store
                 self._let_go(copy)
                 index = replica.snapshot_index
-                # What the copy holds is at least as new as the newest durable checkpoint, where the log
-                # begins.
+                # The snapshot is at least as new as the last durable checkpoint, which the log still reaches.
                 replica.sending(follower, index, 0)
                 copy = self._copy = await asyncio.to_thread(self._make_copy, self._checkpoints.store, index)
             replica.sending(follower, copy.offer.index, copy.offer.length)
@@ -182,7 +180,7 @@ class SnapshotSender:
             return copy
 
     def _let_go(self, copy: Outgoing | None) -> None:
-        """Remove a copy that is not the newest, unless another follower is still being sent it."""
+        """Remove a superseded snapshot, unless another follower is still being sent it."""
         if copy is not None and copy not in (self._copy, *self._copies.values()):
             self._loop.run_in_executor(None, copy.remove)
 
@@ -197,7 +195,7 @@ class SnapshotSender:
             self._loop.run_in_executor(None, copy.remove)
 
     async def _attempt(self, follower: NodeId, copy: Outgoing) -> Index:
-        """Send what is missing over one connection; returns the index that the follower goes on from."""
+        """Send the missing chunks over one connection; return the index from which the follower continues."""
         async with self._call(follower) as line:
             await line.send(copy.offer)
             answer = await line.receive(STEP_SECONDS_MAX)
@@ -233,7 +231,7 @@ class SnapshotSender:
 
 
 class SnapshotReceiver:
-    """Takes states from leaders, one at a time."""
+    """Receives and installs snapshots, one at a time."""
 
     def __init__(
         self,
@@ -242,7 +240,7 @@ class SnapshotReceiver:
         directory: StateDirectory,
         incoming: Callable[[Offer], Incoming],
     ) -> None:
-        """`incoming` begins to take what is offered, or goes on with it (in a thread)."""
+        """`incoming` starts or resumes receiving an offered snapshot; it runs in a thread."""
         self._driver = driver
         self._checkpoints = checkpoints
         self._directory = directory
@@ -250,12 +248,12 @@ class SnapshotReceiver:
         self._incoming: Incoming | None = None
         self._owner: Inbox | None = None
         self._files = asyncio.Lock()
-        """Held while a thread works on what was received. A transfer that was given up may still write."""
+        """Held while a thread works on the received files; an abandoned transfer may still be writing."""
         self._installing = False
 
     @property
     def progress(self) -> tuple[int, int] | None:
-        """Bytes of a state that are here, and bytes in all; None when none is coming."""
+        """Bytes received and total bytes of the incoming snapshot; None if there is none."""
         incoming = self._incoming
         if incoming is None:
             return None
@@ -263,7 +261,7 @@ class SnapshotReceiver:
         return sum(file.length for file in files[: place.file]) + place.offset, incoming.offer.length
 
     async def begin(self, owner: Inbox, offer: Offer) -> Transfer:
-        """Answer an offer; what an older connection was sending is given up."""
+        """Answer an offer, and abort any transfer on an older connection."""
         if self._has(offer):
             return Installed(self._driver.replica.machine.applied_index)
         self._check_use(offer)
@@ -284,14 +282,14 @@ class SnapshotReceiver:
         return place
 
     async def take(self, owner: Inbox, chunk: Chunk) -> Installed | None:
-        """Take a piece; with the last one the state is installed."""
+        """Store a chunk, and install the snapshot after the last one."""
         async with self._files:
             incoming = self._of(owner)
             await asyncio.to_thread(incoming.take, chunk)
         return await self.finish(owner) if incoming.complete else None
 
     async def finish(self, owner: Inbox) -> Installed:
-        """Check what was received, let it take the place of the state, and go on from it."""
+        """Verify the received snapshot and install it in place of the current state."""
         replica = self._driver.replica
         async with self._files:
             incoming = self._of(owner)
@@ -304,8 +302,8 @@ class SnapshotReceiver:
                 return Installed(replica.machine.applied_index)
             self._check_use(incoming.offer)
             await asyncio.sleep(TICK_SECONDS)
-        # From here on nothing is applied until the install, and a failure ends the process: what counts on
-        # the disk and what is in memory must not differ.
+        # From here nothing is applied until the install is done, and a failure stops the process: the state
+        # on disk and the state in memory must not differ.
         self._incoming, self._installing = None, True
         try:
             if replica.gate.diverged:
@@ -330,12 +328,12 @@ class SnapshotReceiver:
         return offer.index <= replica.machine.applied_index and not replica.node.core.wanted_index
 
     def _check_use(self, offer: Offer) -> None:
-        """Refuse a state that the log here does not reach back to: this node waits for a newer one."""
+        """Refuse a snapshot that is older than the start of the local log; this node needs a newer one."""
         if not self._driver.replica.node.core.wants(offer.index):
             raise ProtocolError("the state is older than the beginning of the log")
 
     def _of(self, owner: Inbox) -> Incoming:
-        """Return what this connection brings. Raises ProtocolError when another one has taken its place."""
+        """Return this connection's transfer. Raises ProtocolError if another one has superseded it."""
         if self._owner is not owner or self._incoming is None:
             raise ProtocolError("another transfer has begun")
         return self._incoming
@@ -355,7 +353,7 @@ class SnapshotReceiver:
 
 
 def _read(store: StateStore) -> tuple[StateMetadata, Sessions]:
-    """Read what is kept in memory as a whole, which takes long when there are many sessions."""
+    """Load the metadata and all sessions, which is slow when there are many sessions."""
     bookkeeping = store.bookkeeping
     assert bookkeeping is not None
     return bookkeeping, load_sessions(store, bookkeeping)
@@ -365,7 +363,7 @@ class Inbox:
     """The receiving end of one transfer: frames in, handled one after another, answers out."""
 
     FRAMES_MAX = 8
-    """Frames that may wait; with more the connection is not read."""
+    """Maximum number of queued frames; beyond it, reading from the connection is paused."""
 
     def __init__(self, receiver: SnapshotReceiver, transport: asyncio.Transport) -> None:
         self._receiver = receiver
@@ -384,7 +382,7 @@ class Inbox:
         self._transport.abort()
 
     def lost(self) -> None:
-        """Note that the connection is gone; an install that has begun goes on."""
+        """Note that the connection is gone; an install that has begun continues."""
         self._frames.put_nowait(Installed(0))
 
     async def _run(self) -> None:

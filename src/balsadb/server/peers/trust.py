@@ -1,11 +1,10 @@
-"""How the servers of a cluster know each other, before any of them believes a word.
+"""Mutual authentication of the servers of a cluster.
 
 Two ways, each sufficient, and both together if both are set up:
 
-* **Certificates** (TLS both ways). Every node shows one of the cluster's own CA, and it must name the node
-that
-  the hello speaks of, as the URI `balsadb://node/3` among its subject's alternative names.
-* **A shared secret**, which both prove to know without telling it (`wire/proof.py`).
+* **Certificates** (TLS both ways). Every node presents one signed by the cluster's own CA. It must name the
+  node of the hello, as the URI `balsadb://node/3` among its subject's alternative names.
+* **A shared secret**, which both prove to know without revealing it (`wire/proof.py`).
 
 Whether that node is a member is then for `admission.py` to say: a node that was removed is refused whatever
 it can prove, and its id never comes back. So removing a node is also how its key is revoked.
@@ -42,7 +41,7 @@ from balsadb.wire.handshake import (
 from balsadb.wire.proof import NONCE_BYTES, SECRET_BYTES_MIN, answer_proof, caller_proof, equal
 
 SECRETS_MAX: Final = 8
-"""Secrets in the file: two while one is replaced by another, and a few more."""
+"""Maximum number of secrets in the file. Rotation needs two."""
 
 
 class Untrusted(ProtocolError):
@@ -50,10 +49,10 @@ class Untrusted(ProtocolError):
 
 
 class Secrets:
-    """The file of the shared secret: one a line. The first is what we prove; any is believed.
+    """The shared secret file, with one secret per line. The first is used; all are accepted.
 
-    So it is replaced while all nodes run: add the new one behind the old one everywhere, then put it first
-    everywhere, then remove the old one.
+    This allows rotation without downtime: add the new secret after the old one on every node, then move it to
+    the top on every node, then remove the old one.
     """
 
     def __init__(self, path: str) -> None:
@@ -66,12 +65,12 @@ class Secrets:
 
     @property
     def own(self) -> bytes:
-        """The one that this node proves to know."""
+        """The secret with which this node authenticates."""
         return self._secrets.now[0]
 
     @property
     def believed(self) -> tuple[bytes, ...]:
-        """All that others may prove to know."""
+        """All secrets that are accepted from other nodes."""
         return self._secrets.now
 
     def reload(self) -> None:
@@ -92,25 +91,25 @@ def _read_secrets(path: str) -> tuple[bytes, ...]:
             f"{what} {path}: a secret has fewer than {SECRET_BYTES_MIN} characters; "
             "make one with: openssl rand -hex 32"
         )
-    # Nodes of before take a byte-order mark for a part of the secret, and believe nothing else.
+    # Earlier releases treat a byte-order mark as part of the secret, and accept only that form.
     return (MARK + found[0], *found[1:]) if data.startswith(MARK) else found
 
 
 def _spellings(secret: bytes) -> tuple[bytes, bytes]:
-    """Return a secret as it is proved by nodes whose file has a byte-order mark, and by those without."""
+    """Return a secret without and with a byte-order mark; a peer may use either form."""
     bare = secret.removeprefix(MARK)
     return bare, MARK + bare
 
 
 class PeerTrust:
-    """What this node shows and demands on its connections with other servers."""
+    """The credentials that this node presents to other servers and requires of them."""
 
     def __init__(self, certificates: Certificates | None = None, secrets: Secrets | None = None) -> None:
-        """Without either every hello is believed, which is for loopback and for closed networks."""
+        """With neither, every hello is accepted; that is meant for loopback and closed networks."""
         self.certificates = certificates
         self.secrets = secrets
         self.refusals: Counter[str] = Counter()
-        """How many hellos were not believed, by what was wrong: tls, identity, secret."""
+        """Number of failed peer authentications, by cause: tls, identity or secret."""
 
     def calling(self) -> dict[str, Any]:
         """Return what `create_connection` needs for TLS; nothing without it."""
@@ -129,12 +128,12 @@ class PeerTrust:
                 one.reload()
 
     def refuse(self, kind: str, sentence: str) -> None:
-        """Count a hello that was not believed, and log the reason."""
+        """Count a failed authentication, and log the reason."""
         self.refusals[kind] += 1
         event_log.say("peer-closed", "warning", message=sentence)
 
     def objection(self, node: NodeId, certificate: Certificate | None) -> str | None:
-        """Say why the other side is not that node, as far as certificates go."""
+        """Return why the certificate does not identify `node`; None if it does, or without TLS."""
         if self.certificates is None or names_node(certificate, node):
             return None
         return f"the certificate names {names_in(certificate)}, and not {node_uri(node)}"
@@ -146,19 +145,19 @@ class PeerTrust:
             raise Untrusted(f"at the address of node {node} {problem}")
 
     def describe_failure(self, error: ssl.SSLError) -> str:
-        """Say why a connection that we made came to nothing, and count it."""
+        """Count a TLS failure of an outbound connection, and describe it."""
         self.refusals["tls"] += 1
         return tls.describe(error)
 
 
 class Introduction:
-    """The dialler's side of a greeting. `take` gets what the other side says."""
+    """The dialling side of the handshake. Pass each received frame to `take`."""
 
     def __init__(self, trust: PeerTrust, hello: Hello) -> None:
         self._trust = trust
         self._secret: bytes | None = None
         self._nonce: bytes | None = None
-        """The listener's, once it has given one."""
+        """The listener's nonce, once its challenge has arrived."""
         if trust.secrets is not None:
             self._secret = trust.secrets.own
             nonce = secrets.token_bytes(NONCE_BYTES)
@@ -168,7 +167,7 @@ class Introduction:
     def take(self, greeting: object) -> Proof | Welcome | CommandFailed:
         """Return the proof that must be sent, or the other side's final answer.
 
-        Raises Untrusted when the other side proves nothing, ProtocolError when it talks nonsense.
+        Raises Untrusted if the other side fails to authenticate, and ProtocolError on an unexpected frame.
         """
         if isinstance(greeting, Challenge) and self._nonce is None:
             if self._secret is None:
@@ -180,7 +179,7 @@ class Introduction:
         if self._secret is None or self._is_proved(greeting):
             return greeting
         if isinstance(greeting, CommandFailed):
-            # Nothing may follow from it: a stranger could tell us that we were removed.
+            # Don't act on an unauthenticated refusal: an attacker could claim that we were removed.
             raise self._untrusted(f"it refuses us, and proves nothing: {greeting.reason}")
         raise self._untrusted("it does not prove that it knows the shared secret (--peer-secret-file)")
 
@@ -195,9 +194,9 @@ class Introduction:
 
 
 class Reception:
-    """The listener's side of a greeting. `take` gets what the other side says.
+    """The listening side of the handshake. Pass each received frame to `take`.
 
-    Nothing of a hello is acted upon before its sender is proved.
+    A hello has no effect until its sender is authenticated.
     """
 
     def __init__(
@@ -206,16 +205,16 @@ class Reception:
         answer: Callable[[Hello], Welcome | CommandFailed],
         certificate: Certificate | None,
     ) -> None:
-        """`answer` decides about a hello that is believed; `certificate` is the dialler's, if it has one."""
+        """`answer` decides on an authenticated hello; `certificate` is the dialler's, if it has one."""
         self._trust = trust
         self._answer = answer
         self._certificate = certificate
         self.hello: Hello | None = None
         self._nonce: bytes | None = None
-        """Ours, until the one proof that it is good for."""
+        """The nonce of our challenge; valid for a single proof."""
 
     def take(self, greeting: object) -> Challenge | Welcome | CommandFailed:
-        """Return what must be said. Raises ProtocolError when the other side talks out of turn."""
+        """Return the frame to send in response. Raises ProtocolError on an unexpected frame."""
         if isinstance(greeting, Hello) and self.hello is None:
             self.hello = greeting
             return self._hear(greeting)

@@ -1,7 +1,7 @@
 """Writing checkpoints: built on the event loop in slices, made durable by a worker thread (rule C1).
 
 A slice takes well below a millisecond. It is done right after a turn, when the node waits for the disk and
-for other nodes anyway, so it delays no client. The thread waits for the disk, mostly without Python's lock.
+for other nodes anyway, so it delays no client. The thread waits for the disk, mostly without the GIL.
 """
 
 from __future__ import annotations
@@ -25,20 +25,26 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
 
 REST_SECONDS: Final = 0.0015
-"""Least time between two slices; half of it when the next checkpoint is near. All nodes make theirs after
-nearly the same entry, and without rests the p99 of clients is twice as high."""
+"""Minimum time between two slices; halved when the next checkpoint is near.
+
+All nodes checkpoint at almost the same entry, and without pauses the p99 latency doubles.
+"""
 PATIENCE_SECONDS: Final = 0.004
-"""A slice waits this long for the end of a turn; half of it when the next checkpoint is near. At any other
-moment it delays what has just arrived, which makes the p99 of clients a third higher."""
+"""How long a slice waits for the end of a turn; halved when the next checkpoint is near.
+
+At any other moment it delays requests that just arrived, which raises the p99 latency by a third.
+"""
 KEYS_A_SLICE: Final = 32
-"""While checkpoints queue up, a slice is done for so many keys that change. Clients wait a little in each
-turn then, instead of all at once when the queue is full."""
+"""Backpressure: while checkpoints queue up, one slice runs per this many changed keys.
+
+Clients then wait a little in each turn, instead of stalling when the queue is full.
+"""
 SLICES_MAX: Final = 64
-"""At a time."""
+"""Maximum number of slices in one step."""
 
 
 class CheckpointWriter:
-    """Brings the checkpoints of a replica to the disk, one after another."""
+    """Writes a replica's checkpoints to disk, in order."""
 
     def __init__(
         self,
@@ -50,19 +56,19 @@ class CheckpointWriter:
         wake: Callable[[], None],
         seconds: Callable[[], float] = perf_counter,
     ) -> None:
-        """`tail_bytes` of the log are kept for followers that are a little behind; `seconds` is a clock."""
+        """`tail_bytes` of the log are kept for slightly lagging followers; `seconds` is a clock."""
         self.store = store
-        """Replaced when a state of another node is installed; no checkpoint is under way then."""
+        """Replaced when a snapshot is installed; no checkpoint is in progress then."""
         self.written = 0
         """Checkpoints written so far."""
         self.written_bytes = 0
-        """Bytes of their files."""
+        """Total bytes of the checkpoints written so far."""
         self.newest_bytes = 0
-        """The same for the newest one."""
+        """Bytes of the newest checkpoint."""
         self.took = Histogram()
-        """How long each took, from its first slice until it was on disk."""
+        """Duration of each checkpoint, from its first slice until it was on disk."""
         self._checkpoint_began = 0.0
-        """When the oldest checkpoint that waits was first looked at; 0 for not yet."""
+        """When work on the oldest queued checkpoint began; 0 if it has not."""
         self._replica = replica
         self._wal = wal
         self._tail_bytes = tail_bytes
@@ -75,27 +81,27 @@ class CheckpointWriter:
         self._slices: Iterator[None] | None = None
         self._stopped = False
         self._next: asyncio.Handle | None = None
-        """The call of `_step` that is under way to the loop."""
+        """The scheduled call of `_step`."""
         self._next_from = 0.0
-        """From when on it may be made earlier."""
+        """The earliest time at which `pause` may run that call ahead of schedule."""
         self._working: asyncio.Future[int] | None = None
-        """What a worker thread does for the oldest checkpoint."""
+        """The worker thread's job for the oldest checkpoint."""
         self._collecting = False
         self._changed_keys = 0
         """How many keys the next checkpoint had at the last step."""
 
     def add(self, checkpoints: Sequence[Checkpoint]) -> None:
-        """Take new checkpoints."""
+        """Queue new checkpoints."""
         self._queue += checkpoints
         if any(checkpoint.cleared for checkpoint in checkpoints):
             self.begin_anew()
         self._go_on()
 
     def begin_anew(self) -> None:
-        """Take care of memory in which all keys were taken away, or replaced.
+        """Clean up after all keys were flushed or replaced.
 
-        The old ones have to leave it. The dicts for new ones are young, and would be searched for garbage
-        once more with a million records in them, which takes a second.
+        The old records must be freed. The new dicts are frozen, because the garbage collector would otherwise
+        traverse them as young objects once they hold a million records, which takes a second.
         """
         if not leaves_garbage(self._loop):
             spare_what_lives()
@@ -113,14 +119,14 @@ class CheckpointWriter:
             await asyncio.wait([self._working])
 
     def pause(self) -> None:
-        """Do a slice that is due, in a moment in which others are waited for."""
+        """Run a pending slice now, while the node is waiting for the disk or for other nodes."""
         if self._next is not None and self._seconds() >= self._next_from:
             self._next.cancel()
             self._step()
 
     @property
     def _is_waiting(self) -> bool:
-        """Tell whether the next step is up to a timer or a worker thread."""
+        """Tell whether the next step is waiting for a timer or a worker thread."""
         return self._next is not None or self._working is not None
 
     def _go_on(self) -> None:
@@ -135,8 +141,7 @@ class CheckpointWriter:
             self._next = self._loop.call_later(share * PATIENCE_SECONDS, self._step)
 
     def _step(self) -> None:
-        """Do the slices that are due: of what the checkpoint before has left to be forgotten, or else of the
-        oldest checkpoint."""
+        """Run the pending slices: trim the cache after the last checkpoint, or else build the oldest one."""
         self._next = None
         if self._stopped:
             return
@@ -176,7 +181,7 @@ class CheckpointWriter:
                 self._work(self._write, partial(self._written, checkpoint))
 
     def _work(self, work: Callable[[], int], done: Callable[[int], None]) -> None:
-        """Have something done by a worker thread, and go on with what it returned."""
+        """Run `work` in a worker thread, and pass its result to `done` on the event loop."""
         self._working = self._loop.run_in_executor(None, work)
         self._working.add_done_callback(partial(self._worked, done))
 
@@ -211,7 +216,7 @@ class CheckpointWriter:
     # ---------------------------------------------------------------- old files of the log
 
     def collect(self) -> None:
-        """Remove files of the log that no start needs any more, in a worker thread."""
+        """Delete WAL segments that recovery no longer needs, in a worker thread."""
         if self._collecting or not self._wal.collect_due:
             return
         self._collecting = True

@@ -6,15 +6,17 @@ import time
 from typing import Final
 
 _STEADY: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""On Linux the one that goes on while the machine sleeps: what was to live for a minute does not live for a
-night longer, and what is old by a night is not read as new."""
+"""On Linux, the monotonic clock that keeps running during suspend.
+
+Otherwise a suspend would extend TTLs and make stale data look fresh.
+"""
 
 
 class Clock:
     """The machine's clocks."""
 
     def monotonic_ms(self) -> int:
-        """Return milliseconds that never go back, for time-outs, and for how long keys live (rule S6)."""
+        """Return monotonic milliseconds, for timeouts and TTLs (rule S6)."""
         return time.clock_gettime_ns(_STEADY) // 1_000_000
 
     def wall_ms(self) -> int:

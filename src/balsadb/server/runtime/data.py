@@ -28,14 +28,14 @@ from balsadb.storage.state.rocksdb import StateDirectory
 from balsadb.storage.wal.log import WalOptions
 
 FILL_REST_SECONDS = 0.01
-"""Pause between two steps in which the log's next file is filled ahead of need."""
+"""Pause between two steps of preallocating the next WAL segment."""
 
 
 class NodeData:
     """The open data directory of one node."""
 
     def __init__(self, config: ServeConfig, stack: contextlib.AsyncExitStack) -> None:
-        """Open it. `stack` closes it, but for the state, which the writer of checkpoints closes.
+        """Open the directory. `stack` closes all but the state store, which the checkpoint writer closes.
 
         Raises DataError when it can't be trusted, and UsageError when it does not fit the configuration.
         """
@@ -77,7 +77,7 @@ class NodeData:
             raise DataError(path, None, later_start(boot, self.directory.meta.boot), OLD_META)
 
     def _check_state(self) -> None:
-        """Say when the state is lost; the others have it, if there are others (rule W5)."""
+        """Report a lost state, which must be fetched from other nodes; fail if there are none (rule W5)."""
         index = 0 if self._state is None else self._state.index
         if index >= self._recovered.first_index - 1:
             return
@@ -89,9 +89,9 @@ class NodeData:
     def find_members(self) -> tuple[Configuration, tuple[NodeId, ...]] | None:
         """Return the configuration before the first one in the log, and the members it may have had.
 
-        A node that joins does not know the initial members. It takes the present ones, without itself, which
-        it never acts by: the log or a state brings the true ones. Until then every former member may have
-        proposed what is in the log (rule P5).
+        A joining node does not know the initial members. It uses the current ones, without itself, as a
+        placeholder that it never acts on: the log or a snapshot brings the real configuration. Until then any
+        former member may be the origin of an entry (rule P5).
 
         None at the first start of a node that joins: nothing here names a member.
         """
@@ -111,7 +111,7 @@ class NodeData:
         return Configuration(voters=others, members=newest.members, cluster_id=newest.cluster_id), ever
 
     def make_replica(self, initial: Configuration, ever: tuple[NodeId, ...], wall_ms: Millis) -> Replica:
-        """Make the replica that goes on from here, with the members that `find_members` names."""
+        """Create the replica from the recovered data, with the members that `find_members` returned."""
         config, meta, state = self._config, self.directory.meta, self._state
         if state is not None and state.configuration:
             initial = decode_configuration(state.configuration)

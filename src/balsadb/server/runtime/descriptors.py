@@ -1,8 +1,7 @@
-"""Open files: a scarce good that connections must not use up.
+"""The file descriptor budget, which keeps connections from exhausting descriptors.
 
-A node that can't open the next file of its log must stop (rule W4). So the connections of each port have a
-bound, and the bounds together leave enough for the files. Otherwise a thousand idle connections, which cost
-their makers nothing, would end a node.
+A node that can't open its next WAL segment must stop (rule W4). So each port has a connection limit, and the
+limits together leave enough descriptors for files. Otherwise a thousand idle connections could stop a node.
 """
 
 from __future__ import annotations
@@ -14,11 +13,11 @@ from balsadb.errors import UsageError
 from balsadb.storage.state.rocksdb import files_max
 
 OTHER_FILES_MAX = 64
-"""Descriptors kept free beside the state's: for the log, standard streams, event loop, reads of the log."""
+"""Descriptors reserved besides RocksDB's: for the WAL, log reads, standard streams and the event loop."""
 CLIENTS_WANTED = 10_000
 """Clients at once, where the system allows as many open files."""
 CLIENTS_MIN = 16
-"""With fewer a node is of no use."""
+"""A node that can't accept this many clients refuses to start."""
 
 
 def raise_limit(clients: int = CLIENTS_WANTED) -> None:
@@ -36,7 +35,7 @@ def raise_limit(clients: int = CLIENTS_WANTED) -> None:
 
 
 def clients_max(others: int, wanted: int = CLIENTS_WANTED) -> int:
-    """Return how many clients there may be beside `others` connections. Raises UsageError at next to none."""
+    """Return the client limit, given `others` other connections. Raises UsageError if it is too low."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return wanted

@@ -1,7 +1,7 @@
 """Making writes of the log durable while the event loop works.
 
 A thread writes and syncs, one write at a time. Linux could sync without one (`io_submit`), but other programs
-that need the processors can hold up the kernel's workers for seconds.
+that need the CPUs can starve the kernel's workers for seconds.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Log(Protocol):
         ...
 
     def complete(self, write: WalWrite) -> None:
-        """Let a write count that is durable."""
+        """Record that a write is durable."""
         ...
 
     def read(self, first: Index, last: Index, bytes_max: int) -> list[Entry]:
@@ -51,11 +51,11 @@ class Log(Protocol):
 
     @property
     def end_due(self) -> bool:
-        """Tell whether `note_end` has something to note."""
+        """Tell whether `note_end` has a new index to record."""
         ...
 
     def note_end(self, lost: Index = 0) -> None:
-        """Note durably how far the log reaches."""
+        """Durably record the last index of the log."""
         ...
 
     @property
@@ -80,7 +80,7 @@ class Log(Protocol):
         ...
 
     def failed(self, error: OSError) -> Exception:
-        """Note that the caller could not, and return what to raise."""
+        """Record that the caller's own write failed, and return the exception to raise."""
         ...
 
 
@@ -96,15 +96,15 @@ class LogDisk:
         self._begun: SimpleQueue[None] = SimpleQueue()
         """Gets an item when the sync of the newest write has begun."""
         self._waited = True
-        """Whether the loop has waited for that."""
+        """Whether the loop has already waited for that sync to begin."""
         self._worker = threading.Thread(target=self._run, name="wal-sync", daemon=True)
 
     def start(self) -> None:
-        """Begin to take writes."""
+        """Start the sync thread."""
         self._worker.start()
 
     def submit(self, write: WalWrite) -> None:
-        """Have a write done, at once or later. Call only when none is under way."""
+        """Queue a write. Only one may be in flight."""
         if not self._begun.empty():
             self._begun.get()
         self._waited = False
@@ -113,7 +113,7 @@ class LogDisk:
     def let_begin(self) -> None:
         """Wait a moment until the sync of the newest write has begun.
 
-        The thread needs Python's lock until then, and would not get it before the loop has nothing to do.
+        The thread needs the GIL until then, and would otherwise get it only when the loop is idle.
         """
         if not self._waited and self._begun.empty():
             self._waited = True
@@ -121,16 +121,16 @@ class LogDisk:
                 self._begun.get(timeout=BEGIN_SECONDS_MAX)
 
     async def stop(self) -> None:
-        """Finish what is under way, and end."""
+        """Finish the write in flight, and stop the thread."""
         self._put(None)
         await self._loop.run_in_executor(None, self._worker.join, STOP_SECONDS)
 
     def _put(self, write: WalWrite | None) -> None:
-        """Give the thread a write, or None for its end."""
+        """Pass a write to the thread; None stops it."""
         self._queue.put(write)
 
     def _take(self) -> WalWrite | None:
-        """Wait for what is given to the thread."""
+        """Block the thread until the next item is queued."""
         return self._queue.get()
 
     def _run(self) -> None:

@@ -36,24 +36,26 @@ from balsadb.storage.wal.log import WalWrite
 TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""
 END_TICKS: Final = 20
-"""Ticks between two notes of how far the log reaches."""
+"""Ticks between two durable records of the log's last index."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries read back from the WAL at a time (rule B2)."""
 
 
 READ_SECONDS_MAX: Final = 0.0002
 READ_KEY_SECONDS_MAX: Final = 0.00003
-"""Keys that take longer to read, in all and each, have to come from the disk itself."""
+"""Time budget of a prefetch on the event loop, fixed and per key. A slower one missed the page cache."""
 SHY_FACTOR: Final = 30
-"""A thread reads keys then for this many times as long, so the loop waits for the disk for a small part of
-its time."""
+"""After a slow prefetch, a thread does the reads for this multiple of its duration.
+
+This bounds the share of time for which the loop blocks on the disk.
+"""
 
 
 class Clocks(Protocol):
     """The clocks of a machine (`server.runtime.clock`)."""
 
     def monotonic_ms(self) -> int:
-        """Return milliseconds that never go back."""
+        """Return monotonic milliseconds."""
         ...
 
     def wall_ms(self) -> int:
@@ -69,11 +71,11 @@ class Disk(Protocol):
     """What makes writes of the log durable, one at a time (`server.runtime.disk`)."""
 
     def start(self) -> None:
-        """Begin to take writes."""
+        """Start accepting writes."""
         ...
 
     def submit(self, write: WalWrite) -> None:
-        """Have a write done. Call only when none is under way."""
+        """Queue a write. Only one may be in flight."""
         ...
 
     def let_begin(self) -> None:
@@ -81,7 +83,7 @@ class Disk(Protocol):
         ...
 
     async def stop(self) -> None:
-        """Finish what is under way, and end."""
+        """Finish the write in flight, and stop."""
         ...
 
 
@@ -108,30 +110,29 @@ class Driver:
         self.peers: Sender | None = None
         self.on_finished: Callable[[list[Request]], None] = _ignore
         self.on_missed: Callable[[], None] = _nothing
-        """Is called when messages pass this node by, before those that are published behind them."""
+        """Called when this node has missed published messages, before it delivers any later ones."""
         self.on_published: Callable[[Sequence[Publication]], None] = _ignore
         self.on_touched: Callable[[Sequence[Touched]], None] = _ignore
-        """Is told what happened to keys while clients track some, after `on_finished`."""
+        """Called with the key changes for client-side caching, after `on_finished`."""
         self.on_turn_end: Callable[[], None] = _nothing
         self.on_configuration: Callable[[], None] = _nothing
-        """Is called when other members are known, applied or not, and when this node was removed."""
+        """Called when the latest or the applied configuration changes, and when this node is removed."""
         self.on_wait: Callable[[], None] = _nothing
-        """Is called when all is done and the node waits for others: the moment for work that must not delay
-        clients."""
+        """Called when the node waits for others: the time for work that must not delay clients."""
         self.on_incidents: Callable[[Sequence[Incident]], None] = _ignore
-        """Is told of entries that fail and states that differ."""
+        """Called with failed entries and divergences between nodes."""
         self.on_rolled_back: Callable[[], None] = _nothing
-        """Is called when all records have left memory."""
+        """Called after a rollback has dropped all records from memory."""
         self.on_checkpoints: Callable[[Sequence[Checkpoint]], None] = _ignore
-        """Takes checkpoints to be written to the state."""
+        """Called with the checkpoints that must be written."""
         self.on_snapshot: Callable[[NodeId, Index], None] = _ignore
-        """Is told of a follower that needs the state, and from which index on one is of use."""
+        """Called with a follower that needs a snapshot, and the minimum index of that snapshot."""
         self.on_collect: Callable[[], None] = _nothing
-        """Is called when files of the log may have become useless."""
+        """Called when WAL segments may have become obsolete."""
         self.on_measure: Callable[[float], None] = _ignore
-        """Is told at the end of a turn when it began, by `perf_counter`."""
+        """Called at the end of a turn with its start time, by `perf_counter`."""
         self.on_synced: Callable[[float], None] = _ignore
-        """Is told how many seconds a write to the log took until the loop heard of its end."""
+        """Called with the seconds from the start of a WAL write until the loop learned that it is durable."""
         self.turns = 0
         self._wal = wal
         self._clock = clock
@@ -141,31 +142,31 @@ class Driver:
         self._write_began = 0.0
         self._write_took = 0.0
         self._cold: Prefetch | None = None
-        """Keys that the turn under way wants to be read."""
+        """The keys that the current turn wants prefetched."""
         self._read_from = 0.0
-        """From when on the loop may read keys itself."""
+        """The earliest time at which the loop may read keys itself again, instead of in a thread."""
         self._preparing = False
         self._noting = False
         self._ticks = 0
         self._awake = False
         """True while a turn is due."""
         self._deciding = False
-        """True when the replica has its part in that turn, and not only what was to be done at its end."""
+        """True if the pending turn must run the replica, and not only `on_turn_end`."""
         self._turning = False
         """True during a turn; `wake` need not tell the loop then."""
         self._tick_due = False
         self._called = False
-        """True while a turn is due in a moment, for what waits for nothing else."""
+        """True while a delayed turn is scheduled, for work that no other event would trigger."""
         self._timer: asyncio.TimerHandle | None = None
         self._stopped = False
         self._applied: Configuration | None = None
         self._known: Configuration | None = None
         self._removed = False
-        """The configurations applied and known, and whether this node was removed, as last told."""
+        """The applied and the latest configuration, and the removal flag, as last reported."""
 
     @property
     def write_seconds(self) -> float:
-        """How long the last write to the log took, or the one under way does, whichever is longer."""
+        """Duration of the last WAL write or of the one in flight, whichever is longer."""
         under_way = 0.0 if self._disk_idle else self._clock.seconds() - self._write_began
         return max(self._write_took, under_way)
 
@@ -176,7 +177,7 @@ class Driver:
         self.wake()
 
     async def stop(self) -> None:
-        """Stop turning; what is being written is finished first."""
+        """Stop running turns, after the write in flight has finished."""
         self._stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -190,14 +191,14 @@ class Driver:
         self.wake_to_end()
 
     def wake_to_end(self) -> None:
-        """Run at least the end of a turn then: for work that does not need the replica."""
+        """Schedule a turn that may run only `on_turn_end`, for work that does not need the replica."""
         if not self._awake:
             self._awake = True
             if not self._turning:
                 self._loop.call_soon(self._turn)
 
     def receive(self, messages: Sequence[Message]) -> None:
-        """Take messages of another node. Raises ProtocolError at a malformed one, which changed nothing."""
+        """Deliver a peer's messages. A malformed one raises ProtocolError and has no effect."""
         self.replica.tell_time(self._clock.monotonic_ms(), self._clock.wall_ms())
         try:
             for message in messages:
@@ -254,7 +255,7 @@ class Driver:
             self._disk.let_begin()
             self._decide()
         self.on_turn_end()
-        if self._cold is not None:  # now that the answers of this turn are written
+        if self._cold is not None:  # after this turn's replies have been written
             cold, self._cold = self._cold, None
             self._prefetch(cold)
         self.on_measure(began)  # last, so that nothing depends on it
@@ -272,7 +273,7 @@ class Driver:
                     self._note_end()
             effects = replica.turn(now_ms, wall_ms, self._disk_idle)
         except Exception as error:
-            # A broken invariant or data that can't be trusted: never go on. What a command raises does not
+            # A broken invariant or data that can't be trusted: never continue. What a command raises does not
             # get here (rule S9).
             _stop(error)
         if effects.messages:
@@ -297,7 +298,7 @@ class Driver:
         if effects.missed:
             self.on_missed()
         if effects.published:
-            self.on_published(effects.published)  # first: the answers tell how many have got them
+            self.on_published(effects.published)  # first: PUBLISH replies with the number of receivers
         if effects.finished:
             self.on_finished(effects.finished)
         if effects.touched:
@@ -356,7 +357,7 @@ class Driver:
         self.on_synced(took)
 
     def _note_end(self) -> None:
-        """Note how far the log reaches, beside the writes (rule W5)."""
+        """Record the log's last index in a worker thread, concurrently with the writes (rule W5)."""
         if self._wal.end_due and not self._noting:
             self._noting = True
             self._loop.run_in_executor(None, self._wal.note_end).add_done_callback(self._noted)
@@ -370,7 +371,7 @@ class Driver:
         self._expect(done, "the next file of the write-ahead log can't be made")
 
     def _expect(self, done: asyncio.Future[None], otherwise: str) -> None:
-        """Stop when a thread has failed. Not during a stop, which gives up the file that is being filled."""
+        """Stop the process if a worker failed, except during shutdown, which aborts preallocation."""
         if done.cancelled():
             return
         try:
@@ -380,7 +381,7 @@ class Driver:
                 stop_process(f"{otherwise}: {error}")
 
     def _prefetch(self, prefetch: Prefetch) -> None:
-        """Read keys from the disk: at once while that is quick, else while the loop goes on (rule R5)."""
+        """Read keys from disk: on the loop while that is fast, otherwise in a worker thread (rule R5)."""
         seconds = self._clock.seconds
         began = seconds()
         records: list[Record | None] = []
@@ -428,14 +429,14 @@ class Driver:
 
 
 def _stop(error: Exception) -> NoReturn:
-    """Leave with a sentence; an unexpected error also shows where it came from."""
+    """Stop the process with the error's message, or with a traceback if the error is unexpected."""
     foreseen = isinstance(error, BalsaError)
     stop_process(str(error) if foreseen else "".join(traceback.format_exception(error)).rstrip())
 
 
 def _ignore(*_: object) -> None:
-    """Stand in until a callback is set."""
+    """Do nothing; the default for callbacks with arguments."""
 
 
 def _nothing() -> None:
-    """Stand in until a callback is set."""
+    """Do nothing; the default for callbacks without arguments."""

@@ -1,4 +1,4 @@
-"""How a node stops when it must not go on."""
+"""Fail-stop: how a node exits when it must not continue."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ automatic restart does not help: a supervisor should leave it to people."""
 
 
 leave: Callable[[int], NoReturn] = os._exit
-"""Ends the process. The simulator, which runs many in one, ends only the one that is meant."""
+"""Exits the process. The simulator, which runs many nodes in one process, replaces it to stop just one."""
 
 
 def stop_process(sentence: str) -> NoReturn:
-    """Say why and leave at once: no clean-up runs, nothing more is acknowledged or flushed (rule W4)."""
+    """Log the reason and exit at once, without cleanup and without acknowledging or flushing (rule W4)."""
     try:
         event_log.say("stopped", "error", status=EXIT_FAULT, message=sentence)
     finally:

@@ -1,4 +1,4 @@
-"""What the process does about its memory, beside using it."""
+"""Tuning of the garbage collector and the allocator."""
 
 from __future__ import annotations
 
@@ -8,26 +8,34 @@ import gc
 from typing import Final
 
 COLLECTION_AFTER: Final = 2_000
-"""New objects before a look for garbage among them. They are mostly records and are looked at once, which is
-quick while they are in the processor's cache: 2,000 take 5 ms, 20,000 took 25 to 60 ms."""
+"""Allocations between young-generation collections.
+
+The objects are mostly records and are traversed once, which is fast while they are in the CPU cache: 2,000
+take 5 ms, 20,000 take 25 to 60 ms.
+"""
 OLDER_COLLECTIONS_AFTER: Final = 100
-"""Such looks before one at what they have left, instead of 10. That is a few large objects: all keys that
-changed lately, for one."""
+"""Young-generation collections per middle-generation one (default 10).
+
+That one traverses a few large survivors, such as the dict of all recently changed keys.
+"""
 FULL_COLLECTIONS_AFTER: Final = 100
-"""Smaller collections of garbage before a full one, instead of 10. That looks at all clients and all records:
-10,000 clients stop the node for 60 ms, and four million records for two seconds."""
+"""Middle-generation collections per full one (default 10).
+
+A full collection traverses all clients and records: 10,000 clients pause the node for 60 ms, and four million
+records for two seconds.
+"""
 NEVER: Final = 2**31 - 1
 
 
 def give_back() -> None:
-    """Give back what is free, where the system's allocator keeps it otherwise. Takes some milliseconds."""
+    """Return free memory to the OS if the allocator would keep it. Takes a few milliseconds."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # only glibc has it, and needs it
     if trim is not None:
         trim(0)
 
 
 def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell whether connections stay as garbage when they close: those of asyncio's own loop know themselves.
+    """Tell whether closed connections leave reference cycles, as those of asyncio's own loop do.
 
     With uvloop nothing is left that only a full collection would find.
     """
@@ -35,9 +43,9 @@ def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 def collect_in_small_steps(*, fully: bool) -> None:
-    """Set Python's collector of garbage up for a server, when that has started.
+    """Tune the garbage collector for a server that has finished starting.
 
-    `fully`: look at everything now and then, where that finds something.
+    `fully` enables occasional full collections.
     """
     gc.collect()
     spare_what_lives()
@@ -45,5 +53,5 @@ def collect_in_small_steps(*, fully: bool) -> None:
 
 
 def spare_what_lives() -> None:
-    """Never look for garbage among what is there now."""
+    """Exclude all existing objects from future garbage collections."""
     gc.freeze()

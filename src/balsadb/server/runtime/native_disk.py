@@ -1,4 +1,4 @@
-"""Making writes of the log durable without Python's lock, in the compiled package on Linux.
+"""Making writes of the log durable without the GIL, in the compiled package on Linux.
 
 A thread that runs Python takes the lock three times for each write, from an event loop that wants it, too.
 Here the same thread waits in C (`sync_loop.c`), and returns to Python only for a new segment or a large

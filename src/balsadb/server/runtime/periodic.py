@@ -1,7 +1,7 @@
-"""What a node does again and again on its event loop, for as long as it lives.
+"""Periodic tasks on the event loop.
 
-A call that fails is told in the event log, and the next one comes all the same: whatever made it fail may be
-gone by then, and a task that ended in silence would be missed only when it is needed.
+A failed call is logged and the task continues: the cause may be transient, and a task that died silently
+would go unnoticed until it is needed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Periodic:
         return self._timer is not None
 
     def start(self) -> None:
-        """Begin; a task that runs already goes on as it does."""
+        """Start the task, unless it is already running."""
         if self._timer is None:
             self._run()
 

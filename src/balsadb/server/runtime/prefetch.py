@@ -1,4 +1,4 @@
-"""Reads from the disk what a replica wants in memory (rule R5)."""
+"""Reads the records that a replica wants prefetched (rule R5)."""
 
 from __future__ import annotations
 
@@ -12,19 +12,18 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.storage.state.rocksdb import KEYS_AT_ONCE
 
 SHORT_KEYS_MAX: Final = 64
-"""Keys that are read in a millisecond when the system has their files in memory."""
+"""Number of keys that can be read in a millisecond from the page cache."""
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
 
 
 def is_short(prefetch: Prefetch) -> bool:
-    """Tell whether so little is wanted that only a wait for the disk can take long."""
+    """Tell whether a prefetch is so small that it is slow only if it has to wait for the disk."""
     return len(prefetch.keys) <= SHORT_KEYS_MAX and prefetch.hints is None and not prefetch.slices
 
 
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
-    """Add the records of a few more keys to those of the first ones; tell whether that was all, or all
-    that there is room for."""
+    """Append the next few records to `records`; return True when all are read or the budget is used up."""
     keys = prefetch.keys[len(records) : len(records) + KEYS_AT_ONCE]
     if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] is _VALUE:
         return True
@@ -40,10 +39,10 @@ def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
 
 
 def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record | None]:
-    """Return the records of `read_some`, given the first ones. The rest is only brought closer.
+    """Read the remaining records and return all of them; also warm RocksDB's cache for range reads.
 
-    Hints and slices are read again where they are used, since there what was not written yet has to be
-    merged in. The second time they are in RocksDB's memory.
+    Expiry index entries and key ranges are read again where they are used, because unflushed changes must be
+    merged in there. That second read hits the block cache.
     """
     if prefetch.hints is not None:
         prefetch.base.hints(prefetch.hints, REFILL_HINTS)

@@ -1,4 +1,4 @@
-/* Writes and syncs without Python's lock, for native_disk.py. Linux only. */
+/* Writes and syncs without the GIL, for native_disk.py. Linux only. */
 
 #include <Python.h>
 

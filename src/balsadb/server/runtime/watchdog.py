@@ -1,10 +1,10 @@
-"""Ends a node that hangs, so that its supervisor restarts it.
+"""Exits a hung node, so that its supervisor restarts it.
 
-A thread looks whether the event loop still runs. It counts its own wake-ups and not the time, so a process
-that was frozen as a whole is not taken for one that hangs; and while the loop computes it counts CPU time, so
-neither is a long command on a busy machine. Compiled code can spin without ever releasing the GIL, and then
-that thread does not run either: against this it keeps pushing back a timer of CPU time, whose signal is
-handled in C.
+A thread checks that the event loop still runs. It counts its own wake-ups and not the time, so a process that
+was frozen as a whole is not taken for a hung one; and while the loop computes it counts CPU time, so neither
+is a long command on a busy machine. Compiled code can spin without ever releasing the GIL, and then that
+thread does not run either: against this it keeps pushing back a timer of CPU time, whose signal is handled in
+C.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
 
 EXIT_HUNG: Final = 4
-"""Exit status of a node that the thread has ended. A restart may help."""
+"""Exit status of a node that the watchdog has stopped. A restart may help."""
 LOOK_SECONDS: Final = 0.25
 STOPPING_HANG_SECONDS: Final = 3.0
-"""After SIGTERM the loop may stand still for this long."""
+"""After SIGTERM the event loop may stall for this long."""
 STOP_SECONDS_MAX: Final = 25.0
 """After SIGTERM the node has this long in all; Kubernetes kills it after 30 s."""
 _COMPUTING_SHARE: Final = 0.05
@@ -37,10 +37,10 @@ _STANDARD_ERROR: Final = 2
 
 
 class Watchdog:
-    """That of the process's main thread."""
+    """Watches the event loop in the process's main thread."""
 
     def __init__(self, seconds: float) -> None:
-        """The loop may stand still for `seconds`; with 0 for ever, unless the node is to stop."""
+        """The loop may stall for `seconds`; 0 means forever, except during shutdown."""
         self._seconds = seconds
         self._replica: Replica | None = None
         self._beats = 0
@@ -48,7 +48,7 @@ class Watchdog:
         threading.Thread(target=self._run, name="watchdog", daemon=True).start()
 
     def watch(self, replica: Replica) -> None:
-        """Begin, now that the node has started: that holds the loop for as long as its log is long."""
+        """Start watching. Call after startup, which blocks the loop for as long as reading the log takes."""
         # `faulthandler` writes the stack and calls the handler from before it, which has to end the process:
         # the default action does not end process 1 of a container.
         libc = ctypes.CDLL(None)

@@ -1,4 +1,4 @@
-"""What RAFT STATUS and /status say about commands that raise and states that differ (rules S9, S10)."""
+"""The fields of RAFT STATUS and /status about failed commands and divergence (rules S9, S10)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from balsadb.server.telemetry.incidents import Incidents
 
 
 def fault_facts(replica: Replica, incidents: Incidents) -> Facts:
-    """Return those that need no log-in. The traceback is not among them: it has this machine's paths."""
+    """Return the fields that need no login. The traceback is omitted, because it contains local paths."""
     gate, dispute, last = replica.gate, replica.repair.dispute, incidents.last_fault
     waits_for, nodes = _awaited(replica)
     return {

@@ -1,4 +1,4 @@
-"""The last minutes of a node: how much it did and how fast, second by second."""
+"""Throughput and latency of the last few minutes, sampled once a second."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from balsadb.server.telemetry.counters import Histogram, quantile
 SAMPLES_MAX: Final = 300
 """Seconds that are remembered: five minutes."""
 RECENT: Final = 60
-"""Samples that count as "now" when a single figure is wanted."""
+"""Number of recent samples from which current quantiles are computed."""
 
 
 class Sample(msgspec.Struct, frozen=True):
-    """One second."""
+    """The metrics of one second."""
 
     number: int
     """1, 2, 3, ... since the start of the node."""
@@ -27,10 +27,10 @@ class Sample(msgspec.Struct, frozen=True):
     commands_per_second: float
     """Client commands that arrived."""
     commit_p50_ms: float | None
-    """Half of the batches were committed within this time of coming into the log; None: there was none."""
+    """Median time from appending a batch to its commit; None if there was no batch."""
     commit_p99_ms: float | None
     sync_p99_ms: float | None
-    """99 of 100 writes to the log were on disk within this time; None: there was none."""
+    """p99 latency of WAL writes; None if there was no write."""
 
 
 class History:

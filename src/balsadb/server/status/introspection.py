@@ -1,7 +1,7 @@
 """All that a node knows about itself, for /metrics, /status and the dashboard.
 
-Nothing here is on the way of a request. What is measured while the node works stands in `telemetry.py`; the
-rest is read from the parts themselves when it is asked for.
+Nothing here is on the request path. Measurements taken while the node works are in `telemetry/counters.py`;
+everything else is read from the components on demand.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ _COMPILED: Final = int(is_compiled())
 
 
 class Parts(NamedTuple):
-    """The parts of a node that are looked into."""
+    """The components of a node that metrics are read from."""
 
     view: NodeView
     driver: Driver
@@ -71,7 +71,7 @@ class Parts(NamedTuple):
 
 
 class Introspection:
-    """Looks into one node."""
+    """Collects the status and metrics of one node."""
 
     def __init__(self, parts: Parts) -> None:
         """Begin to measure."""
@@ -81,9 +81,9 @@ class Introspection:
         self.stages = Stages(self._log.last_index)
         self.leadership = Leadership(core, self._connected, parts.clock.wall_ms, self._why_handing_over)
         self.backup_schedule: BackupSchedule | None = None
-        """Set when this node makes backups by itself."""
+        """Set if this node takes scheduled backups."""
         self.stopping = False
-        """True once the node drains: then that is why it hands over."""
+        """True once the node is draining; shutdown is then the reason for a leadership transfer."""
         self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
         self.history = History(
@@ -130,16 +130,16 @@ class Introspection:
     # ---------------------------------------------------------------- answers
 
     def silent_ms(self) -> dict[int, Millis | None]:
-        """Return for how long each other member was not known to be there; see `reach.py`."""
+        """Return the time since each other member was last seen; see `peers/reach.py`."""
         return self.reach.silent_ms(self.parts.clock.monotonic_ms())
 
     def figures(self) -> Facts:
-        """Return what RAFT STATUS shows behind the facts of consensus."""
+        """Return the fields that RAFT STATUS shows after the Raft state."""
         fault = self.parts.incidents.last_fault
         return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
 
     def _open_figures(self) -> Facts:
-        """Return those that /status shows too, which needs no log-in."""
+        """Return the fields that /status also shows, without a login."""
         parts, history = self.parts, self.history
         volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
@@ -187,8 +187,7 @@ class Introspection:
         }
 
     def memory(self) -> dict[str, int]:
-        """Return for what memory is used, by the names of MEMORY STATS, which are Redis' own where it has
-        one."""
+        """Return memory usage by MEMORY STATS field, with Redis' field names where they exist."""
         parts = self.parts
         properties = parts.checkpoints.store.properties([*ROCKSDB_MEMORY])
         resident, store = resident_bytes(), parts.replica.machine.store
@@ -205,7 +204,7 @@ class Introspection:
         }
 
     def tallies(self) -> dict[str, int]:
-        """Return what INFO shows beside the node's status, by its names."""
+        """Return the counters that INFO shows besides the node's status, by field name."""
         parts, samples = self.parts, self.history.samples
         subscriptions, observed = parts.registry.subscriptions, parts.replica.machine.observed
         return {
@@ -247,7 +246,7 @@ class Introspection:
         members = []
         for node in status.configuration.everyone():
             facts = member_facts(status, node, silent.get(node))
-            # A new leader knows how far a follower is once it has heard it.
+            # A new leader knows a follower's match index only after its first reply.
             known = node == status.id or status.matched.get(node, 0) > 0
             facts["matched_index"] = facts["matched_index"] if known else None
             facts["lag"] = status.last_index - facts["matched_index"] if known else None
@@ -260,7 +259,7 @@ class Introspection:
 
 
 def change_facts(configuration: Configuration) -> dict[str, Any] | None:
-    """Describe the change of the members that is under way; None when there is none."""
+    """Describe the membership change in progress; None if there is none."""
     if not configuration.changing:
         return None
     joint = bool(configuration.outgoing)

@@ -31,7 +31,7 @@ from balsadb.version import __version__
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 FRESH_SECONDS: Final = 0.1
-"""More frequent requests get the same answer again: making one takes 2 ms, for which clients wait."""
+"""How long a response is cached: building one blocks the event loop for 2 ms."""
 
 _ROLES: Final = (*(role.value for role in Role), "learner")
 _BOUNDS: Final = (*(f"{bound:g}" for bound in SECONDS), "+Inf")
@@ -46,11 +46,11 @@ ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
         "rocksdb_pending_compaction_bytes",
         "Bytes that compaction still has to rewrite.",
     ),
-    "num-running-compactions": ("rocksdb_running_compactions", "Compactions under way."),
-    "num-running-flushes": ("rocksdb_running_flushes", "Flushes under way."),
+    "num-running-compactions": ("rocksdb_running_compactions", "Compactions in progress."),
+    "num-running-flushes": ("rocksdb_running_flushes", "Flushes in progress."),
     "is-write-stopped": (
         "rocksdb_write_stopped",
-        "1 while RocksDB takes no checkpoints because it is behind.",
+        "1 while RocksDB has stopped writes (a write stall).",
     ),
     "background-errors": ("rocksdb_background_errors", "Errors of RocksDB's own threads since the start."),
 }
@@ -58,13 +58,13 @@ ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
 
 
 class NodeCollector(Collector):
-    """Makes metrics of what a node says when it is asked."""
+    """Builds a node's metrics on each scrape."""
 
     def __init__(self, introspection: Introspection) -> None:
         self._introspection = introspection
 
     def describe(self) -> Iterable[Metric]:
-        """Return nothing: a registry need not ask for everything only to learn the names."""
+        """Return nothing, so that the registry does not run a full collection just to learn the names."""
         return ()
 
     def collect(self) -> Iterator[Metric]:
@@ -106,12 +106,10 @@ class NodeCollector(Collector):
         yield _gauge("durable_index", "Last index known to be on this node's disk.", status.durable_index)
         yield _gauge("commit_index", "Last index known to be committed.", status.commit_index)
         yield _gauge("applied_index", "Last index applied to the state.", status.applied_index)
-        yield _gauge(
-            "snapshot_index", "Index of the state on disk with which a start begins.", status.snapshot_index
-        )
+        yield _gauge("snapshot_index", "Index of the last durable checkpoint.", status.snapshot_index)
         staleness = GaugeMetricFamily(
             "balsadb_readonly_staleness_seconds",
-            "How old what READONLY reads see may be, when that is known.",
+            "Upper bound of the staleness of READONLY reads, if known.",
         )
         if status.stale_ms is not None:
             staleness.add_metric([], status.stale_ms / 1000)
@@ -130,12 +128,12 @@ class NodeCollector(Collector):
     def _members(self, status: NodeStatus) -> Iterator[Metric]:
         configuration = status.configuration
         yield _gauge("voters", "Members that vote.", len({*configuration.voters, *configuration.outgoing}))
-        yield _gauge("learners", "Members that only listen.", len(configuration.learners))
+        yield _gauge("learners", "Members that replicate but don't vote.", len(configuration.learners))
         yield _gauge("change_in_progress", "1 while the members are being changed.", configuration.changing)
         connected = _family("member_connected", "1 when messages can be sent to that member.", "member")
         silence = _family(
             "member_silence_seconds",
-            "Time since that member was known to be there: heard by a leader, connected for others.",
+            "Time since that member was last seen: by a message on a leader, by a connection elsewhere.",
             "member",
         )
         for node, silent_ms in self._introspection.silent_ms().items():
@@ -146,7 +144,7 @@ class NodeCollector(Collector):
             "member_lag_entries", "On a leader, entries that are not on that member's disk.", "member"
         )
         for node, match in status.matched.items():
-            if match:  # else it has not answered since this node leads
+            if match:  # otherwise it has not replied since this node became leader
                 lag.add_metric([str(node)], status.last_index - match)
         yield from (connected, silence, lag)
 
@@ -206,8 +204,8 @@ class NodeCollector(Collector):
             "From a batch's arrival in this node's log to its commit seen here.",
             stages.commit,
         )
-        yield _histogram("apply_wait", "From there to its turn of being applied.", stages.apply)
-        yield _histogram("cut_duration", "Bringing one checkpoint of the state to RocksDB.", checkpoints.took)
+        yield _histogram("apply_wait", "From a batch's commit until it is applied.", stages.apply)
+        yield _histogram("cut_duration", "Writing one checkpoint to RocksDB.", checkpoints.took)
 
     def _sizes(self, status: NodeStatus) -> Iterator[Metric]:
         parts = self._introspection.parts
@@ -236,14 +234,12 @@ class NodeCollector(Collector):
         yield _gauge(
             "request_held_bytes", "Bytes of requests that have no answer yet.", replica.requests.held_bytes
         )
-        yield _gauge(
-            "waiting_commands", "Commands such as BLPOP that wait for something in a key.", replica.waiting
-        )
-        depth = _family("queue_depth", "What waits at each stage on the way of requests.", "queue")
+        yield _gauge("waiting_commands", "Blocked commands, such as BLPOP.", replica.waiting)
+        depth = _family("queue_depth", "Queue length at each stage of the request path.", "queue")
         for name, number in replica.depths.items():
             depth.add_metric([name], number)
         yield depth
-        yield _gauge("uptime_seconds", "How long the process runs.", status.uptime_ms / 1000)
+        yield _gauge("uptime_seconds", "Time since the process started.", status.uptime_ms / 1000)
         properties = checkpoints.store.properties(list(ROCKSDB))
         for name, value in properties.items():
             yield _gauge(ROCKSDB[name][0], ROCKSDB[name][1], value)
@@ -252,18 +248,16 @@ class NodeCollector(Collector):
         parts = self._introspection.parts
         dropped = parts.peers.dropped_messages
         yield _counter("peer_messages_dropped", "Messages to members that were away or slow.", dropped)
-        yield _counter(
-            "transfer_sent_bytes", "Bytes of the state sent to followers.", parts.sender.sent_bytes
-        )
-        done = _family("transfer_done_bytes", "Bytes that a follower has of the state it is sent.", "member")
-        whole = _family("transfer_size_bytes", "Bytes of the state that a follower is sent.", "member")
+        yield _counter("transfer_sent_bytes", "Snapshot bytes sent to followers.", parts.sender.sent_bytes)
+        done = _family("transfer_done_bytes", "Snapshot bytes that a follower has received.", "member")
+        whole = _family("transfer_size_bytes", "Size of the snapshot sent to a follower.", "member")
         for node, (sent, total) in parts.sender.progress.items():
             done.add_metric([str(node)], sent)
             whole.add_metric([str(node)], total)
         yield from (done, whole)
         here, coming = parts.receiver.progress or (0, 0)
-        yield _gauge("receiving_done_bytes", "Bytes that are here of a state being received.", here)
-        yield _gauge("receiving_size_bytes", "Bytes of a state being received, 0 for none.", coming)
+        yield _gauge("receiving_done_bytes", "Bytes received of the incoming snapshot.", here)
+        yield _gauge("receiving_size_bytes", "Size of the incoming snapshot, 0 for none.", coming)
 
     def _backups(self) -> Iterator[Metric]:
         schedule = self._introspection.backup_schedule
@@ -281,28 +275,28 @@ class NodeCollector(Collector):
                 age.add_metric([], schedule.cluster_age_ms / 1000)
         yield age
         yield _gauge(
-            "backup_age_limit_seconds", "How old it may be; 0 without --backup-dir.", limit_ms / 1000
+            "backup_age_limit_seconds", "Maximum backup age; 0 without --backup-dir.", limit_ms / 1000
         )
         problem.add_metric([reason], int(bool(reason)))
         yield problem
         yield _gauge("backup_bytes", "Bytes of the backup made last.", size)
-        yield _counter("backups", "Backups that this node has made by itself.", made)
-        yield _counter("backup_failures", "Attempts that came to nothing.", failed)
+        yield _counter("backups", "Scheduled backups that this node has taken.", made)
+        yield _counter("backup_failures", "Scheduled backups that failed.", failed)
 
     def _trust(self) -> Iterator[Metric]:
         listener, trust = self._introspection.parts.listener, self._introspection.parts.peers.trust
         refusals = CounterMetricFamily(
             "balsadb_peer_refusals",
-            "Connections with other servers given up because one could not prove who it is, by what failed.",
+            "Peer connections closed because authentication failed, by cause.",
             labels=["reason"],
         )
         for reason in ("tls", "identity", "secret"):
             refusals.add_metric([reason], trust.refusals[reason])
         yield refusals
         failures = listener.tls_failures
-        yield _counter("tls_failures", "Clients that did not get through a TLS handshake.", failures)
+        yield _counter("tls_failures", "Failed TLS handshakes of clients.", failures)
         expiry = _family(
-            "certificate_expiry_seconds", "When the certificate of a port ends, since 1970.", "port"
+            "certificate_expiry_seconds", "When the certificate of a port expires, in Unix time.", "port"
         )
         for port, certificates in (("client", listener.certificates), ("peer", trust.certificates)):
             if certificates is not None:
@@ -311,7 +305,7 @@ class NodeCollector(Collector):
 
 
 class Metrics:
-    """A registry of one node's own, so that two nodes in one process don't mix."""
+    """A per-node Prometheus registry, so that two nodes in one process don't mix their metrics."""
 
     def __init__(self, introspection: Introspection) -> None:
         self._registry = CollectorRegistry()
@@ -321,7 +315,7 @@ class Metrics:
         self._made = -FRESH_SECONDS
 
     def text(self) -> bytes:
-        """Return everything as Prometheus reads it."""
+        """Return all metrics in the Prometheus text format."""
         now = monotonic()
         if now - self._made >= FRESH_SECONDS:
             self._text, self._made = generate_latest(self._registry), now

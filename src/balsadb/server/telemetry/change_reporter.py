@@ -1,6 +1,6 @@
-"""What the event log is told at the end of a turn: other members, connections that came and went.
+"""Logs membership changes, and peer connections that were established or lost.
 
-Looked at once per turn, so what lasts for less is not seen.
+The check runs once per turn, so shorter-lived changes are missed.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class ChangeReporter:
         self._links: Set[NodeId] = frozenset()
 
     def look(self) -> None:
-        """Tell what has changed since the last look."""
+        """Log what has changed since the last call."""
         if self._core.configuration is not self._configuration:
             self._members()
         if (links := self._connected()) is not self._links:
@@ -50,7 +50,7 @@ class ChangeReporter:
             return [getattr(of, name) for name in ("voters", "outgoing", "learners", "removed", "cluster_id")]
 
         if groups(old) == groups(new):
-            return  # an address, or a step on the way
+            return  # only an address or an intermediate step changed
         self._say(
             "members",
             voters=new.voters,

@@ -1,7 +1,7 @@
 """What a node measures about itself while it works, cheaply enough to be always on.
 
 Times are taken once per turn, write or checkpoint, and never per command; commands are counted in runs.
-`introspection.py` reads these objects when it is asked.
+`status/introspection.py` reads these objects on demand.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ SECONDS: Final[tuple[float, ...]] = (
 )  # fmt: skip
 """Upper bounds of the buckets of all histograms: from a sync into memory to a disk that is about to die."""
 PENDING_MAX: Final = 4_096
-"""Batches whose commit is awaited and timed; past it the oldest ones are not timed."""
+"""Maximum number of uncommitted batches that are timed; beyond it the oldest are dropped."""
 UNKNOWN_COMMAND: Final = b"unknown"
-"""Stands for everything that is no command, so that clients can't make up labels."""
+"""The label of all unknown commands, so that clients can't create arbitrary labels."""
 OTHER_OUTCOME: Final = b"other"
 OUTCOMES: Final = frozenset(
     (
@@ -31,7 +31,7 @@ OUTCOMES: Final = frozenset(
         b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO",
     )
 )  # fmt: skip
-"""First words of error replies. Another one would be counted as `other`."""
+"""The error codes that get their own label; all others are counted as `other`."""
 
 ASKED_AS: Final = {
     b"RAFT.DIGEST": b"RAFT",
@@ -40,11 +40,11 @@ ASKED_AS: Final = {
     b"RAFT.VERSIONS": b"WATCH",
     b"ONCE.EXEC": b"ONCE",
 }
-"""What clients sent, by the internal command that was made of it."""
+"""Maps an internal command to the client command that it was derived from."""
 
 
 class Histogram:
-    """Counts of durations by their size."""
+    """A histogram of durations, with the buckets in `SECONDS`."""
 
     __slots__ = ("counts", "sum")
 
@@ -69,10 +69,9 @@ class Histogram:
 
 
 def quantile(counts: Sequence[int], share: float) -> float | None:
-    """Estimate below which duration a share of the counted ones lies; None when there are none.
+    """Estimate a quantile from bucket counts; None if all are zero.
 
-    Within a bucket the durations count as evenly spread. Beyond the last bound nothing better than that is
-    known.
+    Interpolates linearly within a bucket. A quantile in the overflow bucket is reported as the last bound.
     """
     total = sum(counts)
     if not total:
@@ -96,11 +95,11 @@ class CommandCounts:
         self.received: dict[bytes, int] = dict.fromkeys((*COMMANDS, UNKNOWN_COMMAND), 0)
         self.failed: dict[tuple[bytes, bytes], int] = {}
         self.codes: dict[bytes, int] = dict.fromkeys((*sorted(OUTCOMES), OTHER_OUTCOME), 0)
-        """The same by code alone: there from the start, so that the first error of a kind is a change."""
+        """Error replies by code. All codes start at 0, so that the first error shows as an increase."""
         self._command: Command | None = None
         self._refusal: ErrorReply | None = None
         self._key = (UNKNOWN_COMMAND, OTHER_OUTCOME)
-        """What was counted last, and as what: errors come in floods of the same one."""
+        """Cache of the last error counted and its labels, since the same error tends to repeat."""
 
     def add(self, command: Command | None, number: int) -> None:
         """Count commands of one name that came one after another."""
@@ -119,7 +118,7 @@ class CommandCounts:
 
 
 class Stages:
-    """How long the steps on the way of a write take, as seen by one node."""
+    """Latency histograms of the stages of a write, as seen by one node."""
 
     __slots__ = ("_appended", "_committed", "_last", "apply", "commit", "sync", "turn")
 
@@ -128,11 +127,11 @@ class Stages:
         self.turn = Histogram()
         """A turn of the drive loop, from its begin to the last reply written."""
         self.sync = Histogram()
-        """A write to the log with its sync, until the loop heard of its end."""
+        """A WAL write including its sync, until the loop learns that it is done."""
         self.commit = Histogram()
         """From the turn in which a batch came into this node's log to the one that saw it committed."""
         self.apply = Histogram()
-        """From there to the turn in which it was applied; mostly the same one."""
+        """From the commit of a batch to the turn that applies it, which is usually the same turn."""
         self._last = last
         self._appended: deque[tuple[Index, float]] = deque(maxlen=PENDING_MAX)
         self._committed: deque[tuple[Index, float]] = deque(maxlen=PENDING_MAX)

@@ -3,15 +3,15 @@
     time=2026-11-25T20:14:09.123Z level=info node=1 event=role role=leader term=7 reason="elected in term 7"
 
 With `--log-format json` the same fields are one JSON object a line. ("Log" is Raft's word here.) What clients
-do, keys, values and secrets are never written, and nothing is written per request; but for what a script
+do, keys, values and secrets are never written, and nothing is written per request; except for what a script
 gives to `redis.log`.
 
-* A text of a stranger can't end a line, begin another one, or move a terminal's cursor: all that is not
-  printable ASCII is escaped, and long values are cut.
-* No kind of event has more than `BURST` lines at once and one per second after that. The next line of that
-kind says in `left_out` how many there were.
-* A line that the reader at the other end does not take is dropped, and counted in `lost_lines` of the next
-  one: a node must not stand still because its log does.
+* Untrusted input can't inject lines or terminal escapes: everything but printable ASCII is escaped, and long
+  values are truncated.
+* Each kind of event is rate-limited to a burst of `BURST` lines, then one per second. The next line of that
+  kind reports the number of suppressed lines in `left_out`.
+* A line that can't be written without blocking is dropped, and counted in `lost_lines` of the next one: a
+  slow log reader must not stall the node.
 """
 
 from __future__ import annotations
@@ -35,21 +35,23 @@ JSON: Final = "json"
 FORMATS: Final = (TEXT, JSON)
 """What `--log-format` may be."""
 BURST: Final = 30
-"""Lines of one kind that may come at once."""
+"""Burst size of the rate limit, per kind of event."""
 LINES_PER_SECOND: Final = 1.0
-"""How fast that many may come again, for each kind."""
+"""Refill rate of the rate limit, per kind of event."""
 LINE_BYTES_MAX: Final = 4096
 """A pipe that can be written to takes this much without blocking the writer."""
 VALUE_CHARACTERS: Final = (3000, 1000, 300, 60)
-"""A value is cut to the first of these with which its line is short enough. Of a text that is too long the
-end is kept as well: a traceback ends with what it is about."""
+"""Values are truncated to the first of these lengths with which the line fits.
+
+The middle is cut out, because a traceback ends with the most important part.
+"""
 
 Level: TypeAlias = Literal["info", "warning", "error"]
 Value: TypeAlias = str | int | float | bool | Sequence[int] | None
-"""Of a field; a None is left out."""
+"""The value of a field; a field whose value is None is omitted."""
 
 _BARE = re.compile(r"[A-Za-z0-9_.:/,+@%\[\]-]+\Z")
-"""A text that needs no quotes."""
+"""Matches strings that need no quotes."""
 
 
 class EventLog:
@@ -63,27 +65,27 @@ class EventLog:
     ) -> None:
         """`write` takes a line and tells whether it could; the clocks are in seconds."""
         self.muted = False
-        """True while a simulated node runs: its events are no node's of this process."""
+        """True while a simulated node runs, whose events must not appear in this process's log."""
         self._write = write or _write_to_standard_error
         self._wall = wall
         self._monotonic = monotonic
         self._format = TEXT
         self._node: NodeId = NO_NODE
         self._kinds: dict[str, _Kind] = {}
-        """Our own words, so there are few."""
+        """Rate limiters by event name. The names are fixed in the source, so the dict stays small."""
         self._lost = 0
 
     def begin(self, node: NodeId, format: str) -> None:
-        """Write for this node from now on. Of several nodes in one process the newest one signs all lines."""
+        """Set the node id and the format. With several nodes in one process, all lines get the last id."""
         self._node, self._format = node, format
 
     def say(self, event: str, level: Level = "info", /, **fields: Value) -> None:
-        """Write one line, unless there were very many of its kind just now."""
+        """Write one line, subject to the rate limit of its kind."""
         if not self.muted and self._kinds.setdefault(event, _Kind()).take(self._monotonic()):
             self.say_always(event, level, **fields)
 
     def say_always(self, event: str, level: Level = "info", /, **fields: Value) -> None:
-        """Write one line of a kind whose number is bounded otherwise, and whose last line must be true."""
+        """Write one line without a rate limit, for bounded events whose last line must be accurate."""
         if self.muted:
             return
         kind = self._kinds.setdefault(event, _Kind())
@@ -98,12 +100,12 @@ class EventLog:
             self._lost += 1
 
     def unexpected(self, message: str, error: BaseException | None) -> None:
-        """Log an unexpected error, with where it came from."""
+        """Log an unexpected error with its traceback."""
         trace = "" if error is None else "".join(traceback.format_exception(error))
         self.say("unexpected", "error", message=message, trace=trace or None)
 
     def caution(self, message: str) -> None:
-        """Tell of a setting that is legal and perhaps not meant."""
+        """Warn about a setting that is valid but perhaps unintended."""
         self.say("caution", "warning", message=message)
 
     def _line(self, record: dict[str, Value]) -> str:
@@ -117,7 +119,7 @@ class EventLog:
 
 
 class _Kind:
-    """How many lines of one kind may still come."""
+    """The token bucket of one kind of event."""
 
     __slots__ = ("_allowance", "_last", "left_out")
 
@@ -125,7 +127,7 @@ class _Kind:
         self._allowance = float(BURST)
         self._last = 0.0
         self.left_out = 0
-        """Lines that did not come since the last one that did."""
+        """Lines suppressed since the last one written."""
 
     def take(self, now: float) -> bool:
         self._allowance = min(float(BURST), self._allowance + (now - self._last) * LINES_PER_SECOND)
@@ -140,7 +142,7 @@ class _Kind:
 def _cut(value: Value, limit: int) -> Value:
     if not isinstance(value, str):
         return value
-    # A file name need not be text. What can't be encoded is shown as its number.
+    # A file name need not be valid Unicode; such characters are escaped.
     value = value.encode(errors="backslashreplace").decode()
     return value if len(value) <= limit else f"{value[: limit // 2]} ... {value[-(limit // 2) :]}"
 
@@ -173,34 +175,33 @@ def _ascii(value: object) -> str:
 def _write_to_standard_error(line: str) -> bool:
     try:
         number = sys.stderr.fileno()
-    except (OSError, ValueError):  # no file, but something that a program has put in its place
+    except (OSError, ValueError):  # sys.stderr was replaced by an object without a descriptor
         sys.stderr.write(line)
         return True
     try:
         poll = select.poll()
         poll.register(number, select.POLLOUT)
-        # Not through the stream: its buffer keeps what a closed pipe refuses, and Python then ends with 120.
+        # Bypass the stream: after a write to a closed pipe its buffer stays full, and Python exits with 120.
         return bool(poll.poll(0)) and os.write(number, line.encode()) > 0
     except OSError:
         return False  # the reader is gone
 
 
 class Forwarded(logging.Handler):
-    """What libraries log comes into the event log by its kind alone: their texts repeat what strangers
-    send."""
+    """Forwards library log records without their messages, which may contain untrusted input."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Tell that a library has something to say."""
+        """Log the record's source, level and exception type."""
         kind = record.exc_info[0].__name__ if record.exc_info and record.exc_info[0] else None
         event_log.say("library", "warning", source=record.name, log_level=record.levelname, error=kind)
 
 
 def forward_logging() -> None:
-    """Take what libraries log. For the owner of the process; errors in the loop come another way."""
+    """Redirect library logging to the event log. Only the owner of the process should call this."""
     for name in ("aiohttp", "asyncio"):
         logger = logging.getLogger(name)
         logger.handlers, logger.propagate = [Forwarded(logging.WARNING)], False
 
 
 event_log: Final = EventLog()
-"""The one of this process."""
+"""The event log of this process."""

@@ -1,4 +1,4 @@
-"""Logs and counts commands that raise and states that differ (rules S9, S10)."""
+"""Logs and counts failed commands and divergences between nodes (rules S9, S10)."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from balsadb.storage.repair.entry_summary import name_position
 
 
 class Incidents:
-    """Those since this process started."""
+    """The incidents since this process started."""
 
     def __init__(self, monotonic_ms: Callable[[], Millis]) -> None:
         self._now_ms = monotonic_ms
         self.faults = 0
-        """Exceptions of commands."""
+        """Number of exceptions raised by commands."""
         self.last_fault: Fault | None = None
         self.last_fault_ms: Millis | None = None
         self.skipped_entries = 0
@@ -34,15 +34,15 @@ class Incidents:
         self.last_skipped: Index = 0
         self.divergences = 0
         self._diverged: Index = 0
-        """Where the state has diverged that is not repaired yet."""
+        """Index at which the state diverged, until it is repaired."""
         self.repairs = 0
         """Snapshots that have replaced a state which had failed or diverged."""
         self.last_repair_ms: Millis | None = None
         self.last_repair_diverged: Index = 0
-        """Where the state that was replaced last had diverged; 0 when an entry had failed."""
+        """Index at which the last repaired state had diverged; 0 if the repair was for a failed entry."""
 
     def age_ms(self, moment_ms: Millis | None) -> Millis:
-        """Return how long ago one of the moments here was; -1 for None."""
+        """Return the time since a monotonic timestamp; -1 for None."""
         return -1 if moment_ms is None else self._now_ms() - moment_ms
 
     def take(self, incidents: Sequence[Incident]) -> None:

@@ -1,4 +1,4 @@
-"""When things took long, for LATENCY: commands, and writes to the log with their syncs."""
+"""Latency spikes of commands and WAL syncs, for the LATENCY command."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 SAMPLES_MAX: Final = 160
-"""Seconds that are kept of each event, as in Redis."""
+"""Samples kept per event, at most one per second, as in Redis."""
 COMMAND: Final = b"command"
-"""A command ran for long, and all clients waited."""
+"""Event for a slow command, which blocked all clients."""
 SYNC: Final = b"aof-fsync-always"
-"""A write to the log, which Redis calls the append-only file, was long on its way to the disk."""
+"""Event for a slow WAL write, under the name that Redis uses for its append-only file."""
 
 
 class Latency:
@@ -20,12 +20,12 @@ class Latency:
     def __init__(self, wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
         self.threshold_ms = 0
-        """What takes as long is noted; 0: nothing is."""
+        """Durations of at least this are recorded; 0 disables recording."""
         self._samples: dict[bytes, deque[tuple[int, int]]] = {}
         self._longest: dict[bytes, int] = {}
 
     def add(self, event: bytes, seconds: float) -> None:
-        """Note how long something took, if it was long. Of one second only the longest time is kept."""
+        """Record a duration if it reaches the threshold. Only the maximum of each second is kept."""
         took_ms = int(seconds * 1000)
         if not self.threshold_ms or took_ms < self.threshold_ms:
             return
@@ -38,11 +38,11 @@ class Latency:
 
     @property
     def events(self) -> list[tuple[bytes, int, int, int]]:
-        """Return each event with the second and the milliseconds of the last time, and the most ever."""
+        """Return each event with the timestamp and duration of its latest sample, and its maximum."""
         return [(event, *samples[-1], self._longest[event]) for event, samples in self._samples.items()]
 
     def history(self, event: bytes) -> list[tuple[int, int]]:
-        """Return seconds and milliseconds of an event, the oldest first."""
+        """Return an event's (timestamp, milliseconds) samples, oldest first."""
         return [*self._samples.get(event, ())]
 
     def reset(self, events: Iterable[bytes] = ()) -> int:

@@ -1,7 +1,7 @@
 """The leaders as one node saw them, its own roles, and why they changed.
 
-Raft's core does not say why. The reasons are told from what can be seen of it before and after a turn: the
-two roles with their data, the terms, the vote, the connections. What a turn began and ended is not seen.
+The Raft core does not report reasons. They are inferred by comparing its role, term, vote and connections
+before and after a turn, so changes that begin and end within one turn are missed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ CHANGES_MAX: Final = 32
 
 
 class LeaderChange(NamedTuple):
-    """One moment at which this node came to know another leader, or none."""
+    """A change of the leader that this node knows, possibly to none."""
 
     time_ms: Millis
     """Wall clock of this node."""
@@ -29,7 +29,7 @@ class LeaderChange(NamedTuple):
     """`NO_NODE`: an election begins."""
     previous: NodeId
     reason: str
-    """A sentence without its full stop: what this node saw. Other nodes may have seen something else."""
+    """The reason from this node's point of view, without a full stop. Other nodes may see another."""
 
 
 class Leadership:
@@ -45,7 +45,7 @@ class Leadership:
     ) -> None:
         """`connected` tells which other nodes this one has a connection to.
 
-        `why_handing_over` ends the sentence that this node handed over; empty when an operator asked for it.
+        `why_handing_over` returns the reason for a leadership transfer; empty if an operator asked for it.
         """
         self._core = core
         self._connected = connected
@@ -56,24 +56,24 @@ class Leadership:
         self._leader = core.state.leader
         self._term = core.term
         self.changes: deque[LeaderChange] = deque(maxlen=CHANGES_MAX)
-        """The oldest first."""
+        """Recent leader changes, oldest first."""
         self.leader_changes = 0
         """How often another leader than before became known."""
         self.elections = 0
         """How often this node asked for votes, pre-votes not counted."""
         self.wins = 0
-        """How often it was elected."""
+        """How often this node was elected."""
         self._last = NO_NODE
         """The leader known last."""
         self.on_leader: Callable[[], None] = _ignore
         """Called when another leader than before became known."""
 
     def recent(self, since_ms: Millis) -> int:
-        """Return how often another leader became known since then, as far as it is remembered."""
+        """Return the number of remembered leader changes since `since_ms`."""
         return sum(change.leader != NO_NODE and change.time_ms >= since_ms for change in self.changes)
 
     def look(self) -> None:
-        """Note what has changed since the last look."""
+        """Record what has changed since the last call."""
         state = self._core.state
         if state is not self._state or state.leader != self._leader:
             self._changed()
@@ -133,7 +133,7 @@ class Leadership:
         if before.role is Role.CANDIDATE:
             return "no majority voted for this node in time"
         if isinstance(before, Follower) and before.hurry_until:
-            if before.hurry_until <= self._core.options.election_ticks:  # the hurry of the start
+            if before.hurry_until <= self._core.options.election_ticks:  # the shortened timeout after startup
                 return "no leader was heard since this node started"
             return "the leader is gone, and no other node has taken over yet"
         return "no leader was heard for an election timeout"
@@ -159,7 +159,8 @@ class Leadership:
             return f"node {previous} told this node to take over"  # else a pre-vote comes between the two
         if state.role is Role.FOLLOWER and term != self._term:
             return f"another node asked for votes in term {term}"
-        # A node that hurries was told of the loss; its own connection to the other may end a moment later.
+        # `hurry_until` is set when the leader's connection is lost; our own connection to it may close a
+        # moment later.
         if (not isinstance(state, Leader) and state.hurry_until) or previous not in self._connected():
             return f"the connection to node {previous} is gone"
         return f"node {previous} was silent for an election timeout"
@@ -184,4 +185,4 @@ class Leadership:
 
 
 def _ignore() -> None:
-    """Stand in for what a node does when there is another leader."""
+    """Do nothing; the default for `on_leader`."""

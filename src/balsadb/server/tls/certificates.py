@@ -1,7 +1,7 @@
-"""The certificates of one port: contexts made of files, tried out before they are used, and made anew later.
+"""The TLS contexts of one port: loaded from files, tested before use, and reloaded when the files change.
 
-A bad certificate would only be noticed by clients that can't connect. So a certificate is tried in memory
-first, in a handshake of this process with itself, which also tells its end and the names in it.
+A bad certificate would otherwise only be noticed by clients that can't connect. So it is first tested in an
+in-memory handshake, which also yields its expiry time and names.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from balsadb.util.printable import printable
 from balsadb.util.text_file import check_private
 
 Certificate: TypeAlias = Mapping[str, Any]
-"""What `ssl` tells of a certificate that it has checked; empty when there is none."""
+"""A verified certificate as `ssl.getpeercert` returns it; empty if there is none."""
 
 CLIENT_CERTIFICATES: Final = {
     "yes": ssl.CERT_REQUIRED,
@@ -35,7 +35,7 @@ _FLIGHTS_MAX: Final = 8
 
 @dataclass(frozen=True)
 class Files:
-    """Where a port's certificate is, and the flags that said so, for sentences."""
+    """The certificate files of a port, and the prefix of their flags for error messages."""
 
     cert: str
     key: str
@@ -48,7 +48,7 @@ class Files:
         return [path for path in (self.cert, self.key, self.ca) if path is not None]
 
     def show(self, context: ssl.SSLContext) -> None:
-        """Have a context show the certificate."""
+        """Load the certificate and its key into a context."""
         tls.show(context, self.cert, self.key, f"{self.prefix}-cert", f"{self.prefix}-key")
 
     def check_private(self) -> None:
@@ -62,11 +62,11 @@ class _Contexts:
     accepting: ssl.SSLContext
     calling: ssl.SSLContext
     expires_s: float
-    """When the certificate ends, since 1970."""
+    """Expiry time of the certificate, in Unix seconds."""
 
 
 class Certificates:
-    """What a port shows and demands, as its files are now."""
+    """The TLS contexts of a port, kept up to date with their files."""
 
     def __init__(self, files: Files, make: Any) -> None:
         self.files = files
@@ -74,7 +74,7 @@ class Certificates:
 
     @classmethod
     def of_clients(cls, files: Files, client_certificates: str, host: str) -> Certificates:
-        """Return those of the client port; `host` is where clients believe to be. Raises UsageError."""
+        """Load the client port's certificates; `host` is the advertised host. Raises UsageError."""
 
         def make() -> _Contexts:
             return _make_for_clients(files, client_certificates, host)
@@ -83,22 +83,22 @@ class Certificates:
 
     @classmethod
     def of_peers(cls, files: Files, node: NodeId) -> Certificates:
-        """Return those of the peer port: both ends show one, and both demand one. Raises UsageError."""
+        """Load the peer port's certificates, for mutual TLS. Raises UsageError."""
         return cls(files, lambda: _make_for_peers(files, node))
 
     @property
     def accepting(self) -> ssl.SSLContext:
-        """For a connection that was made to us."""
+        """The context for inbound connections."""
         return self._contexts.now.accepting
 
     @property
     def calling(self) -> ssl.SSLContext:
-        """For a connection that we make."""
+        """The context for outbound connections."""
         return self._contexts.now.calling
 
     @property
     def expires_s(self) -> float:
-        """When the certificate ends, since 1970."""
+        """Expiry time of the certificate, in Unix seconds."""
         return self._contexts.now.expires_s
 
     def reload(self) -> None:
@@ -121,7 +121,7 @@ def names_node(certificate: Certificate | None, node: NodeId) -> bool:
 
 
 def names_in(certificate: Certificate | None) -> str:
-    """Return the names in a certificate, for a sentence."""
+    """Return the names in a certificate, for an error message."""
     found = [str(value) for _, value in (certificate or {}).get("subjectAltName", ())]
     return printable(", ".join(found)[:200] or "nothing")
 
@@ -167,7 +167,7 @@ def _trusting_itself(files: Files) -> ssl.SSLContext:
 
 
 def _warn_of_name(files: Files, host: str) -> None:
-    """Say when clients will not take the certificate, because it does not hold the host they are told."""
+    """Warn if the certificate does not cover the advertised host, since clients would reject it."""
     server, client = tls.listening_context(), _trusting_itself(files)
     files.show(server)
     client.check_hostname = True
@@ -181,7 +181,7 @@ def _warn_of_name(files: Files, host: str) -> None:
 
 
 def _try(server: ssl.SSLContext, client: ssl.SSLContext, what: str) -> Certificate:
-    """Let two contexts meet; returns the certificate that the client has seen. Raises UsageError."""
+    """Run a test handshake, and return the certificate that the client saw. Raises UsageError."""
     try:
         return _shake_hands(server, client)
     except ssl.SSLCertVerificationError as error:

@@ -1,7 +1,7 @@
-"""A port that speaks TLS: connections are let in when they get through the handshake in time.
+"""A TLS listener that limits the number and duration of handshakes.
 
-Until then a connection is anonymous and yet takes an open file, and a stranger can open as many as there is
-room for. So they have a bound, past which the oldest one goes: an honest handshake takes milliseconds.
+A connection in its handshake is unauthenticated but holds a file descriptor, and an attacker could open any
+number. So at the limit the oldest is closed: a legitimate handshake takes milliseconds.
 
 The event loops' own servers can do the handshake, but don't report that one has failed, and let any number
 wait. So connections are accepted here and handed over to the loop one by one.
@@ -32,21 +32,24 @@ class TlsListener:
         room: Callable[[], int],
         refused: Callable[[str], None],
     ) -> None:
-        """`make` makes the protocol of a connection that is let in. `room` tells how many may be on their way
-        in at once; `refused` takes a sentence about each one that is not let in."""
+        """`make` creates the protocol of an established connection.
+
+        `room` returns the limit on concurrent handshakes; `refused` is called with the reason for each failed
+        one.
+        """
         self.sockets: list[socket.socket] = []
-        """Where it listens."""
+        """The listening sockets."""
         self._certificates = certificates
         self._make = make
         self._room = room
         self._refused = refused
         self._accepting: list[asyncio.Task[None]] = []
         self._arriving: dict[asyncio.Task[None], socket.socket] = {}
-        """Handshakes under way, the oldest first."""
+        """Handshakes in progress, oldest first."""
         self._leaving: dict[asyncio.Task[None], socket.socket] = {}
-        """Those that had to make room, until they have."""
+        """Evicted handshakes whose tasks have not finished yet."""
         self._ours: set[socket.socket] = set()
-        """Connections of them that the event loop does not have yet."""
+        """Accepted sockets that have not been passed to the event loop yet, and that we must close."""
 
     async def start(self, host: str, port: int, backlog: int) -> None:
         """Listen. Raises OSError when the address is taken."""
@@ -87,13 +90,13 @@ class TlsListener:
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
 
     def _begin(self, connection: socket.socket) -> None:
-        """Begin the handshake of a connection, and make room for it."""
+        """Start a connection's handshake, evicting the oldest ones beyond the limit."""
         task = asyncio.get_running_loop().create_task(self._let_in(connection), name="tls")
         self._arriving[task] = connection
         self._ours.add(connection)
         task.add_done_callback(self._ended)
         while len(self._arriving) > max(1, self._room()):
-            # Forgotten at once: a task takes a while to end, and the next one must not be the same.
+            # Remove it at once: cancellation takes a while, and the same task must not be evicted twice.
             oldest = next(iter(self._arriving))
             self._leaving[oldest] = self._arriving.pop(oldest)
             oldest.cancel()
@@ -116,6 +119,6 @@ class TlsListener:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         connection = self._arriving.pop(task, None) or self._leaving.pop(task)
-        if connection in self._ours:  # it ended before it had begun
+        if connection in self._ours:  # the task was cancelled before it started
             self._ours.remove(connection)
             connection.close()

@@ -1,9 +1,8 @@
-"""Things made of files that may be replaced while the server runs: certificates, keys, secrets.
+"""Hot reloading of certificates, keys and secrets from their files.
 
-A caller gets the thing as the files are now. That they have changed is seen by their times and sizes, which
-costs microseconds, so it is looked at whenever a connection is made. SIGHUP has it looked at once, for the
-line in the log. When the new files are of no use the former thing stays, and the log says why: a server with
-the certificate of yesterday is better than none.
+Changes are detected by modification time, size and inode. That takes microseconds, so it is checked for every
+connection; SIGHUP forces a reload and a log line. If the new files are invalid, the previous value stays in
+use and the log says why: an old certificate is better than none.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ _Stamp: TypeAlias = tuple[tuple[int, int, int] | None, ...]
 
 
 class Reloaded(Generic[T]):
-    """A thing made of files, made anew when they have changed."""
+    """A value loaded from files, and reloaded when they change."""
 
     def __init__(self, files: Sequence[str], make: Callable[[], T], say: Callable[[T], str]) -> None:
         """`make` reads the files, and raises UsageError when they are of no use; `say` describes the result.
@@ -36,10 +35,10 @@ class Reloaded(Generic[T]):
 
     @property
     def now(self) -> T:
-        """The thing as the files are now, if they are of any use."""
+        """The current value, reloaded first if the files have changed and are valid."""
         stamp = self._look()
         if stamp != self._stamp:
-            self._stamp = stamp  # before they are read: what changes meanwhile is seen the next time
+            self._stamp = stamp  # before reading, so that a concurrent change is noticed next time
             self._take()
         return self._thing
 
