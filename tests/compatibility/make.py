@@ -31,7 +31,7 @@ from balsadb.raft.messages import ApplyReport  # noqa: E402
 from balsadb.server.node import Node  # noqa: E402
 from balsadb.util.address import parse_address  # noqa: E402
 from balsadb.version import __version__  # noqa: E402
-from balsadb.wire.frame import CommandFailed, Welcome, encode_handshake, encode_messages  # noqa: E402
+from balsadb.wire.frame import Refused, Welcome, encode_handshake, encode_messages  # noqa: E402
 from server.lone_node import lone_node  # noqa: E402
 from wire.test_wire_frame import HELLO, MESSAGES  # noqa: E402
 
@@ -186,7 +186,7 @@ def _greetings() -> dict[str, Any]:
     greetings = (
         HELLO,
         Welcome(2, b"s" * 16, b"c" * 16, "db2:7001", True),
-        CommandFailed("a reason", b"c" * 16),
+        Refused("a reason", b"c" * 16),
     )
     return {
         "greetings": [

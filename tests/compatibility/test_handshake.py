@@ -16,9 +16,9 @@ from balsadb.util.address import parse_address
 from balsadb.wire import frame
 from balsadb.wire.frame import (
     PROTOCOL_VERSION,
-    CommandFailed,
     FrameDecoder,
     Hello,
+    Refused,
     Welcome,
     encode_handshake,
 )
@@ -65,7 +65,7 @@ def test_a_node_of_another_protocol_is_refused_with_both_numbers_and_a_line_in_t
             return await greet(node, encode_handshake(hello(version)))
 
     (answer,) = asyncio.run(scenario())
-    assert isinstance(answer, CommandFailed)
+    assert isinstance(answer, Refused)
     assert re.search(rf"speaks peer protocol {PROTOCOL_VERSION}\b.*\b{version}\b", answer.reason)
     assert "docs/compatibility.md" in answer.reason
     (line,) = [line for line in lines if "event=peer-refused" in line]
@@ -83,7 +83,7 @@ def test_a_hello_with_more_fields_than_this_version_knows_is_judged_by_its_numbe
             return await greet(node, greeting)
 
     (answer,) = asyncio.run(scenario())
-    assert isinstance(answer, CommandFailed)
+    assert isinstance(answer, Refused)
     assert f"{PROTOCOL_VERSION + 1}" in answer.reason
 
 
@@ -100,7 +100,7 @@ def same_beginning(now: list, then: list) -> bool:
 @pytest.mark.parametrize("row", recorded("greetings"))
 def test_greetings_of_every_version_can_be_read(row):
     (greeting,) = FrameDecoder().feed(bytes.fromhex(row["frame"]))
-    assert isinstance(greeting, Hello | Welcome | CommandFailed)
+    assert isinstance(greeting, Hello | Welcome | Refused)
     assert same_beginning(fields_of(greeting), row["fields"])
 
 

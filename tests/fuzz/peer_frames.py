@@ -25,9 +25,9 @@ from balsadb.raft.messages import (
 from balsadb.raft.types import NUMBER_MAX, Member
 from balsadb.wire.frame import (
     PROTOCOL_VERSION,
-    CommandFailed,
     FrameDecoder,
     Hello,
+    Refused,
     Welcome,
     encode_handshake,
     encode_messages,
@@ -82,7 +82,7 @@ def _encode(stage: int, frame: object) -> bytes:
         return encode_messages(frame)
     if isinstance(frame, Transfer):
         return encode_transfer(frame)
-    assert isinstance(frame, Hello | Welcome | CommandFailed)
+    assert isinstance(frame, Hello | Welcome | Refused)
     assert stage == GREETING
     return encode_handshake(frame)
 

@@ -25,5 +25,5 @@ def names(*sources):
 @pytest.mark.slow
 @pytest.mark.parametrize("theirs", [redis.SSLConnection, redis.asyncio.Connection, SSLConnection])
 def test_no_private_name_is_taken_twice(theirs):
-    ours = names(failover.FailOver, connection.Blocking, twin.BlockedOn)
+    ours = names(failover.FailOver, connection.Blocking, twin.AsyncFailOver)
     assert ours & names(*theirs.__mro__[:-1]) <= USED

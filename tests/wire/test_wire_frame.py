@@ -32,9 +32,9 @@ from balsadb.wire.frame import (
     FRAME_BYTES_MAX,
     GREETING_BYTES_MAX,
     PROTOCOL_VERSION,
-    CommandFailed,
     FrameDecoder,
     Hello,
+    Refused,
     Welcome,
     encode_handshake,
     encode_messages,
@@ -42,7 +42,7 @@ from balsadb.wire.frame import (
 
 HELLO = Hello(PROTOCOL_VERSION, b"c" * 16, b"d" * 32, 1, 2, b"s" * 16, 7, "10.0.0.1:7001", True)
 WELCOME = Welcome(2, b"t" * 16, b"", "10.0.0.2:7001", True)
-REFUSED = CommandFailed("this is node 2, not node 3; correct --cluster or --dial")
+REFUSED = Refused("this is node 2, not node 3; correct --cluster or --dial")
 ENTRY = encode_entry(5, 100, 1_700_000_000_000, EntryKind.COMMANDS, b"x" * 300)
 MESSAGES: tuple[Message, ...] = (
     VoteRequest(1, 2, 5, 99, 4, pre=True),
@@ -154,8 +154,8 @@ def test_a_later_version_may_say_more_in_its_hello():
 
 
 def test_a_long_reason_is_cut_to_fit():
-    (said,) = FrameDecoder().feed(encode_handshake(CommandFailed("𝄞" * 10_000)))
-    assert isinstance(said, CommandFailed)
+    (said,) = FrameDecoder().feed(encode_handshake(Refused("𝄞" * 10_000)))
+    assert isinstance(said, Refused)
     assert set(said.reason) == {"𝄞"}
 
 

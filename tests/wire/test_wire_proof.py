@@ -7,7 +7,7 @@ import pytest
 
 from balsadb.errors import ProtocolError
 from balsadb.wire.frame import FrameDecoder, Proof, encode_handshake
-from balsadb.wire.handshake import SHARED_SECRET, Challenge, CommandFailed, Hello, Welcome
+from balsadb.wire.handshake import SHARED_SECRET, Challenge, Hello, Refused, Welcome
 from balsadb.wire.proof import answer_proof, caller_proof
 
 SECRET, OTHER = b"s" * 64, b"t" * 64
@@ -63,8 +63,8 @@ def test_a_proof_is_good_for_no_other_challenge_secret_or_direction():
         msgspec.structs.replace(WELCOME, node_id=3),
         msgspec.structs.replace(WELCOME, never_met_other=False),
         msgspec.structs.replace(WELCOME, store_id=b"u" * 16),
-        CommandFailed("no"),
-        CommandFailed("no", b"c" * 16),
+        Refused("no"),
+        Refused("no", b"c" * 16),
     ],
 )
 def test_the_proof_of_an_answer_is_good_for_no_other_answer(other):
@@ -76,14 +76,12 @@ def test_an_answer_is_proved_whatever_stands_where_its_proof_will_be():
     assert answer_proof(SECRET, HELLO, NONCE, sealed) == answer_proof(SECRET, HELLO, NONCE, WELCOME)
 
 
-@pytest.mark.parametrize("greeting", [Challenge(NONCE), Proof(NONCE), HELLO, CommandFailed("no", b"", NONCE)])
+@pytest.mark.parametrize("greeting", [Challenge(NONCE), Proof(NONCE), HELLO, Refused("no", b"", NONCE)])
 def test_greetings_with_proofs_arrive_as_they_were_sent(greeting):
     assert FrameDecoder().feed(encode_handshake(greeting)) == [greeting]
 
 
-@pytest.mark.parametrize(
-    "greeting", [Challenge(b"short"), Proof(b"x" * 33), CommandFailed("no", b"", b"x" * 33)]
-)
+@pytest.mark.parametrize("greeting", [Challenge(b"short"), Proof(b"x" * 33), Refused("no", b"", b"x" * 33)])
 def test_proofs_and_challenges_of_another_length_are_refused(greeting):
     with pytest.raises(ProtocolError, match="can't be decoded"):
         FrameDecoder().feed(encode_handshake(greeting))
@@ -101,3 +99,12 @@ def test_a_second_greeting_is_taken_only_when_it_is_expected():
 def test_the_other_side_speaking_tls_is_said_in_so_many_words(record):
     with pytest.raises(ProtocolError, match="speaks TLS"):
         FrameDecoder().feed(record + bytes(64))
+
+
+def test_proofs_are_those_that_released_versions_compute():
+    """An answer's proof covers the name of its class, so renaming the class would change the protocol."""
+    assert caller_proof(SECRET, HELLO, NONCE).hex().startswith("32f63cf15138c77788556417ca7803ff")
+    assert answer_proof(SECRET, HELLO, NONCE, WELCOME).hex().startswith("9775c0e633694d16955ae51b28db566b")
+    assert (
+        answer_proof(SECRET, HELLO, NONCE, Refused("no")).hex().startswith("488e344cbdac4267b48e009a722dd63e")
+    )

@@ -37,7 +37,7 @@ class Never(Retry):
 NEVER = Never(NoBackoff(), 0)
 
 
-class BlockedOn(FailOver):
+class AsyncFailOver(FailOver):
     """What redis-py's clients call, carried out by the event loop."""
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
@@ -131,11 +131,11 @@ class BlockedOn(FailOver):
         await asyncio.sleep(seconds)
 
 
-class Connection(BlockedOn, plain.Connection):
+class Connection(AsyncFailOver, plain.Connection):
     """A connection to whatever server of a cluster is there."""
 
 
-class SSLConnection(BlockedOn, PlainSSLConnection):
+class SSLConnection(AsyncFailOver, PlainSSLConnection):
     """The same with TLS."""
 
 

@@ -121,7 +121,7 @@ class QoS(theirs.Channel.QoS):
                 self._unread = 0
 
 
-class MultiReply:
+class BatchedPop:
     """Has a connection take several messages where kombu asks for one."""
 
     at_a_time = 1
@@ -149,11 +149,11 @@ class MultiReply:
         return [queue, first]
 
 
-class SeveralConnection(MultiReply, Connection):
+class SeveralConnection(BatchedPop, Connection):
     """A connection that can take several messages."""
 
 
-class SeveralSSLConnection(MultiReply, SSLConnection):
+class SeveralSSLConnection(BatchedPop, SSLConnection):
     """The same with TLS."""
 
 

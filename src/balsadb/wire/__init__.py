@@ -1,7 +1,7 @@
 """What servers say to each other, as pure functions of bytes.
 
 A connection between two servers has one direction. The dialler says `Hello`: which cluster, which node, which
-data directory. The other side answers `Welcome`, or `CommandFailed` with a sentence, and says nothing more.
+data directory. The other side answers `Welcome`, or `Refused` with a sentence, and says nothing more.
 After a
 welcome the dialler sends frames of Raft messages until the connection closes. With a shared secret both prove
 before the answer that they know it (`proof.py`).

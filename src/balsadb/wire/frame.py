@@ -25,7 +25,7 @@ from balsadb.errors import InvariantError, ProtocolError
 from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
 from balsadb.util.pieces import Pieces
-from balsadb.wire.handshake import PROTOCOL_VERSION, Challenge, CommandFailed, Greeting, Hello, Proof, Welcome
+from balsadb.wire.handshake import PROTOCOL_VERSION, Challenge, Greeting, Hello, Proof, Refused, Welcome
 from balsadb.wire.transfer import Transfer
 
 __all__ = [
@@ -34,11 +34,11 @@ __all__ = [
     "MESSAGES_MAX",
     "PROTOCOL_VERSION",
     "Challenge",
-    "CommandFailed",
     "FrameDecoder",
     "Greeting",
     "Hello",
     "Proof",
+    "Refused",
     "Welcome",
     "encode_handshake",
     "encode_messages",
@@ -62,7 +62,7 @@ _TYPE_TRANSFER: Final = 5
 _GREETING_TYPES: Final[dict[type[Greeting], int]] = {
     Hello: 2,
     Welcome: 3,
-    CommandFailed: 4,
+    Refused: 4,
     Challenge: 6,
     Proof: 7,
 }
@@ -91,7 +91,7 @@ def _encode_frame(group: int, frame_type: int, body: bytes) -> bytes:
 
 def encode_handshake(greeting: Greeting, group: int = 0) -> bytes:
     """Encode a greeting as one frame. Raises ValueError when its texts are too long."""
-    if isinstance(greeting, CommandFailed):
+    if isinstance(greeting, Refused):
         greeting = greeting.cut()
     frame = _encode_frame(group, _GREETING_TYPES[type(greeting)], _encode_body(greeting))
     if len(frame) > GREETING_BYTES_MAX:

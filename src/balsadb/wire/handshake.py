@@ -113,7 +113,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
     """Both as in the hello."""
 
 
-class CommandFailed(msgspec.Struct, frozen=True, array_like=True):
+class Refused(msgspec.Struct, frozen=True, array_like=True):
     """The answer to a hello that can't be accepted; the connection closes after it."""
 
     reason: Sentence
@@ -128,9 +128,9 @@ class CommandFailed(msgspec.Struct, frozen=True, array_like=True):
     """True when the dialler's node runs as another process, and this one has to end (rule W5). Not proved: an
     attacker who can forge it on the way can forge all that follows a welcome, too."""
 
-    def cut(self) -> CommandFailed:
+    def cut(self) -> Refused:
         """Return it with a reason that fits into a frame."""
         return msgspec.structs.replace(self, reason=self.reason[:REASON_CHARACTERS_MAX])
 
 
-Greeting: TypeAlias = Hello | Welcome | CommandFailed | Challenge | Proof
+Greeting: TypeAlias = Hello | Welcome | Refused | Challenge | Proof

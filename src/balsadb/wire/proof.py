@@ -4,7 +4,7 @@
     Hello(authentication=1, nonce)    ->
                                       <-       Challenge(nonce)
     Proof                             ->
-                                      <-       Welcome or CommandFailed, with a proof of its own
+                                      <-       Welcome or Refused, with a proof of its own
 
 A proof is an HMAC-SHA256, under the secret, of everything that the two have said, of both nonces, and of the
 side that makes it. So it can't be used again: not on another connection (the listener's nonce is new each
@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from balsadb.wire.handshake import CommandFailed, Hello, Welcome
+from balsadb.wire.handshake import Hello, Refused, Welcome
 
 NONCE_BYTES: Final = 32
 SECRET_BYTES_MIN: Final = 32
@@ -41,7 +41,7 @@ def caller_proof(secret: bytes, hello: Hello, nonce: bytes) -> bytes:
     return _mac(secret, b"caller", hello, nonce, ())
 
 
-def answer_proof(secret: bytes, hello: Hello, nonce: bytes, answer: Welcome | CommandFailed) -> bytes:
+def answer_proof(secret: bytes, hello: Hello, nonce: bytes, answer: Welcome | Refused) -> bytes:
     """Prove that the listener knows the secret and that this is its answer."""
     fields = msgspec.structs.astuple(answer)
     proved = fields[: type(answer).__struct_fields__.index("proof")]

@@ -13,7 +13,7 @@ import pytest
 
 from balsadb.server.auth import logins, passwords
 from balsadb.server.peers.trust import Introduction, PeerTrust, Secrets
-from balsadb.wire.frame import CommandFailed, FrameDecoder, Proof, Welcome, encode_handshake
+from balsadb.wire.frame import FrameDecoder, Proof, Refused, Welcome, encode_handshake
 from server.auth.test_users import connected
 from server.lone_node import lone_node
 
@@ -100,14 +100,14 @@ class Place:
         reader, writer = await asyncio.open_connection(host, int(port))
         decoder, said = FrameDecoder(handshake=True), introduction.hello
         try:
-            while not isinstance(said, Welcome | CommandFailed):
+            while not isinstance(said, Welcome | Refused):
                 writer.write(encode_handshake(said))
                 frames = []
                 while not frames:
                     data = await asyncio.wait_for(reader.read(65_536), 10)
                     assert data
                     frames = list(decoder.feed(data))
-                said = frames[0] if isinstance(frames[0], CommandFailed) else introduction.take(frames[0])
+                said = frames[0] if isinstance(frames[0], Refused) else introduction.take(frames[0])
                 if isinstance(said, Proof):
                     decoder.expect_greeting()
         finally:

@@ -15,7 +15,7 @@ from balsadb.server.peers.admission import Admission
 from balsadb.sim.env.disk import Disk
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.wal.log import Wal, WalOptions
-from balsadb.wire.frame import PROTOCOL_VERSION, CommandFailed, Welcome
+from balsadb.wire.frame import PROTOCOL_VERSION, Refused, Welcome
 
 VOTERS = (1, 2, 3)
 CLUSTER_ID = b"the cluster's id"
@@ -48,7 +48,7 @@ class Server:
     def dial(self, other: Server) -> str | None:
         """Greet another server; returns why the connection must not be used."""
         answer = other.admission.answer(self.admission.hello(other.node.id))
-        if isinstance(answer, CommandFailed):
+        if isinstance(answer, Refused):
             return answer.reason
         return self.admission.welcomed(other.node.id, answer)
 

@@ -18,7 +18,7 @@ from balsadb.server.peers.admission import Admission
 from balsadb.sim.env.disk import Disk
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.wal.log import Wal, WalOptions
-from balsadb.wire.frame import CommandFailed
+from balsadb.wire.frame import Refused
 from server.peers.test_admission import CLUSTER_ID, INITIAL, VOTERS
 
 NAMED = msgspec.structs.replace(INITIAL, cluster_id=CLUSTER_ID)
@@ -81,7 +81,7 @@ def test_rule_m1_a_member_that_a_lagging_log_does_not_know_is_heard_and_leaves_n
     behind, four = Joiner(1), Joiner(4)
     before = behind.disk.operations
     answer = behind.admission.answer(four.admission.hello(1))
-    assert not isinstance(answer, CommandFailed)
+    assert not isinstance(answer, Refused)
     assert behind.disk.operations == before
     assert four.admission.hello(1).peer_address == "peer:4"
 
@@ -89,14 +89,14 @@ def test_rule_m1_a_member_that_a_lagging_log_does_not_know_is_heard_and_leaves_n
 def test_a_stranger_of_another_cluster_is_not():
     other = Joiner(4, msgspec.structs.replace(NAMED, cluster_id=b"another cluster"))
     answer = Joiner(1).admission.answer(other.admission.hello(1))
-    assert isinstance(answer, CommandFailed)
+    assert isinstance(answer, Refused)
     assert "different clusters" in answer.reason
 
 
 @pytest.mark.parametrize(("cluster_id", "silent"), [(CLUSTER_ID, True), (b"another cluster", False)])
 def test_rule_m1_a_removed_node_falls_silent_when_its_own_cluster_says_so(cluster_id, silent):
     four = Joiner(4)
-    reason = four.admission.refused(CommandFailed("node 4 was removed from this cluster", cluster_id))
+    reason = four.admission.refused(Refused("node 4 was removed from this cluster", cluster_id))
     assert reason == "node 4 was removed from this cluster"
     assert four.node.removed is silent
 

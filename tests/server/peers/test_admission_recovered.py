@@ -10,7 +10,7 @@ import pytest
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.peers.admission import Admission
 from balsadb.storage.directory.meta import Meta
-from balsadb.wire.frame import CommandFailed, Welcome
+from balsadb.wire.frame import Refused, Welcome
 
 OLD_ID, NEW_ID, NEWEST_ID = b"\x11" * 16, b"\x22" * 16, b"\x33" * 16
 OLD = Configuration(
@@ -54,7 +54,7 @@ class Server:
     def dial(self, other: Server, target: int = 0) -> str | None:
         """Say hello to the node at an address, and take the answer; returns why it is refused."""
         answer = other.admission.answer(self.admission.hello(target or other.replica.node.id))
-        if isinstance(answer, CommandFailed):
+        if isinstance(answer, Refused):
             return self.admission.refused(answer)
         assert isinstance(answer, Welcome)
         return self.admission.welcomed(other.replica.node.id, answer)

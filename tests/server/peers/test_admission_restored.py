@@ -11,7 +11,7 @@ import pytest
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.peers.admission import Admission
 from balsadb.storage.directory.meta import Meta
-from balsadb.wire.frame import CommandFailed, Welcome
+from balsadb.wire.frame import Refused, Welcome
 
 TEXT = "1=a:1,2=b:2,3=c:3"
 FRESH = Configuration(voters=(1, 2, 3), members=(Member(1, "a:1"), Member(2, "b:2"), Member(3, "c:3")))
@@ -40,7 +40,7 @@ class Server:
     def met(self):
         return self.directory.meta.met
 
-    def dial(self, other: Server) -> Welcome | CommandFailed:
+    def dial(self, other: Server) -> Welcome | Refused:
         """Say hello to another node and take its answer."""
         answer = other.admission.answer(self.admission.hello(other.replica.node.id))
         if isinstance(answer, Welcome):
@@ -64,7 +64,7 @@ def test_a_restored_node_and_one_with_another_beginning_refuse_each_other(other)
     stranger = Server(2, b"2" * 16, restored=other)
     for one, two in ((restored, stranger), (stranger, restored)):
         answer = one.dial(two)
-        assert isinstance(answer, CommandFailed)
+        assert isinstance(answer, Refused)
         assert "the backups that they were restored from" in answer.reason
     assert not restored.met
     assert not stranger.met
@@ -74,8 +74,8 @@ def test_a_node_of_the_old_cluster_at_an_address_of_the_restored_one_is_not_even
     """If it were, the node that belongs there would come with "another data directory" and be refused."""
     old = Server(1, b"1" * 16, cluster_id=b"old")
     restored = Server(2, b"2" * 16, restored=b"monday")
-    assert isinstance(old.dial(restored), CommandFailed)
-    assert isinstance(restored.dial(old), CommandFailed)
+    assert isinstance(old.dial(restored), Refused)
+    assert isinstance(restored.dial(old), Refused)
     assert not restored.met
     assert not old.met
     assert isinstance(Server(1, b"new" * 5 + b"1", restored=b"monday").dial(restored), Welcome)
@@ -86,7 +86,7 @@ def test_once_both_have_a_cluster_id_only_that_counts():
     named = Server(2, b"2" * 16, cluster_id=b"new", restored=b"monday")
     for one, two in ((old, named), (named, old)):
         answer = one.dial(two)
-        assert isinstance(answer, CommandFailed)
+        assert isinstance(answer, Refused)
         assert "different clusters" in answer.reason
     same = Server(3, b"3" * 16, cluster_id=b"new")
     assert isinstance(same.dial(named), Welcome)

@@ -7,7 +7,7 @@ import pytest
 
 from balsadb.server.peers import admission
 from balsadb.server.peers.copies import REMEMBERED_MS, Copies, Verdict
-from balsadb.wire.handshake import CommandFailed, Hello, Welcome
+from balsadb.wire.handshake import Hello, Refused, Welcome
 from server.peers.test_admission import Server
 
 
@@ -71,7 +71,7 @@ def test_a_copy_is_sent_away_and_ends_with_a_sentence_that_names_the_cause(monke
     assert one.dial(three) is None
     assert three.dial(one) is None
     answer = one.admission.answer(msgspec.structs.replace(three.admission.hello(1), process=b"another"))
-    assert isinstance(answer, CommandFailed)
+    assert isinstance(answer, Refused)
     assert answer.copy
     assert answer.cut().copy
     ended: list[str] = []

@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.server.peers.trust import Introduction, PeerTrust, Reception, Secrets, Untrusted
-from balsadb.wire.frame import PROTOCOL_VERSION, Challenge, CommandFailed, Hello, Proof, Welcome
+from balsadb.wire.frame import PROTOCOL_VERSION, Challenge, Hello, Proof, Refused, Welcome
 
 A, B = "a" * 64, "b" * 64
 HELLO = Hello(PROTOCOL_VERSION, b"c" * 16, b"d" * 16, 1, 2, b"s" * 16, 7, "a:1", True)
@@ -37,26 +37,26 @@ def no_secret() -> PeerTrust:
 class Listener:
     """A node that welcomes every node that it believes, or refuses with a reason."""
 
-    def __init__(self, trust: PeerTrust, answer: Welcome | CommandFailed = WELCOME) -> None:
+    def __init__(self, trust: PeerTrust, answer: Welcome | Refused = WELCOME) -> None:
         self.trust = trust
         self.asked: list[Hello] = []
         self.answer = answer
 
     def reception(self) -> Reception:
-        def decide(hello: Hello) -> Welcome | CommandFailed:
+        def decide(hello: Hello) -> Welcome | Refused:
             self.asked.append(hello)
             return self.answer
 
         return Reception(self.trust, decide, None)
 
 
-def meet(dialler: PeerTrust, listener: Listener, hello: Hello = HELLO) -> Welcome | CommandFailed:
+def meet(dialler: PeerTrust, listener: Listener, hello: Hello = HELLO) -> Welcome | Refused:
     """Let the two greet each other; returns what the dialler takes for the answer."""
     introduction, reception = Introduction(dialler, hello), listener.reception()
     said = introduction.take(reception.take(introduction.hello))
     if isinstance(said, Proof):
         said = introduction.take(reception.take(said))
-    assert isinstance(said, Welcome | CommandFailed)
+    assert isinstance(said, Welcome | Refused)
     return said
 
 
@@ -84,7 +84,7 @@ def test_a_node_with_another_secret_is_refused_before_its_hello_is_looked_at(kno
 def test_a_node_without_the_secret_is_told_what_it_lacks(knowing):
     listener = Listener(knowing(A))
     answer = meet(no_secret(), listener)
-    assert isinstance(answer, CommandFailed)
+    assert isinstance(answer, Refused)
     assert "--peer-secret-file" in answer.reason
     assert listener.asked == []
 
@@ -95,14 +95,14 @@ def test_a_listener_that_proves_nothing_is_not_believed(knowing):
 
 
 def test_a_stranger_can_not_tell_a_node_that_it_was_removed(knowing):
-    forged = CommandFailed("you are out", b"c" * 16)
+    forged = Refused("you are out", b"c" * 16)
     with pytest.raises(Untrusted, match="proves nothing: you are out"):
         meet(knowing(A), Listener(no_secret(), forged))
 
 
 def test_a_refusal_by_a_node_that_knows_the_secret_counts(knowing):
-    answer = meet(knowing(A), Listener(knowing(A), CommandFailed("you are out" * 200, b"c" * 16)))
-    assert isinstance(answer, CommandFailed)
+    answer = meet(knowing(A), Listener(knowing(A), Refused("you are out" * 200, b"c" * 16)))
+    assert isinstance(answer, Refused)
     assert answer.removed_from == b"c" * 16
 
 
@@ -113,14 +113,14 @@ def test_a_proof_that_was_overheard_is_of_no_use(knowing):
     assert isinstance(first.take(proof), Welcome)
     again = listener.reception()
     assert isinstance(again.take(introduction.hello), Challenge)
-    assert isinstance(again.take(proof), CommandFailed)
+    assert isinstance(again.take(proof), Refused)
 
 
 def test_a_challenge_is_good_for_one_proof(knowing):
     reception = Listener(knowing(A)).reception()
     introduction = Introduction(knowing(A), HELLO)
     proof = introduction.take(reception.take(introduction.hello))
-    assert isinstance(reception.take(Proof(b"x" * 32)), CommandFailed)
+    assert isinstance(reception.take(Proof(b"x" * 32)), Refused)
     with pytest.raises(ProtocolError, match="out of place"):
         reception.take(proof)
 
@@ -134,7 +134,7 @@ def test_a_node_can_not_be_made_to_answer_its_own_challenge(knowing):
     challenge = reception.take(forged)
     proof = dialling.take(challenge)
     assert isinstance(proof, Proof)
-    assert isinstance(reception.take(proof), CommandFailed)
+    assert isinstance(reception.take(proof), Refused)
     assert listener.asked == []
 
 
@@ -149,12 +149,10 @@ def test_an_answer_that_was_changed_on_the_way_is_not_believed(knowing):
 @pytest.mark.parametrize("nonce", [b"", b"x" * 31])
 def test_a_hello_without_a_whole_nonce_gets_no_challenge(knowing, nonce):
     reception = Listener(knowing(A)).reception()
-    assert isinstance(
-        reception.take(msgspec.structs.replace(HELLO, authentication=1, nonce=nonce)), CommandFailed
-    )
+    assert isinstance(reception.take(msgspec.structs.replace(HELLO, authentication=1, nonce=nonce)), Refused)
 
 
-@pytest.mark.parametrize("greeting", [Proof(b"x" * 32), WELCOME, Challenge(b"x" * 32), CommandFailed("no")])
+@pytest.mark.parametrize("greeting", [Proof(b"x" * 32), WELCOME, Challenge(b"x" * 32), Refused("no")])
 def test_nothing_comes_before_a_hello(knowing, greeting):
     with pytest.raises(ProtocolError, match="out of place"):
         Listener(knowing(A)).reception().take(greeting)

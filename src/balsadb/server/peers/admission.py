@@ -24,7 +24,7 @@ from balsadb.server.peers.copies import Copies, Verdict
 from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.directory.datadir import DataDirectory, Meta
 from balsadb.version import __version__
-from balsadb.wire.frame import PROTOCOL_VERSION, CommandFailed, Hello, Welcome
+from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Refused, Welcome
 from balsadb.wire.handshake import MESSAGES
 
 IDENTITIES_MAX = 1024
@@ -75,19 +75,19 @@ class Admission:
             process=self._process,
         )
 
-    def answer(self, hello: Hello) -> Welcome | CommandFailed:
+    def answer(self, hello: Hello) -> Welcome | Refused:
         """Decide on the hello of a node that has connected to us."""
         if hello.cluster_id in self._replica.configuration.former:
             # Rule M4: this comes before all other checks, so that the node learns that it is out. Two nodes
             # of the old cluster could otherwise form a majority and serve obsolete data.
-            return CommandFailed(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
+            return Refused(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
         reason = self._objection(hello)
         if reason is not None:
-            return CommandFailed(reason)
+            return Refused(reason)
         reason = self._meet(hello.node_id, hello.store_id, hello.client_address)
         if reason is not None:
             gone = hello.node_id in self._replica.node.gone and hello.cluster_id == self._cluster_id()
-            return CommandFailed(reason, self._cluster_id() if gone else b"")
+            return Refused(reason, self._cluster_id() if gone else b"")
         refusal = self._refuse_copy(hello)
         if refusal is not None:
             return refusal
@@ -122,7 +122,7 @@ class Admission:
             self._update_eligibility()
         return reason
 
-    def refused(self, refusal: CommandFailed) -> str:
+    def refused(self, refusal: Refused) -> str:
         """Handle a refusal of our hello, and return its reason.
 
         A removed node falls silent (rule M1), and a duplicate process exits (rule W5).
@@ -151,15 +151,15 @@ class Admission:
 
     # ---------------------------------------------------------------- inside
 
-    def _refuse_copy(self, hello: Hello) -> CommandFailed | None:
+    def _refuse_copy(self, hello: Hello) -> Refused | None:
         """Refuse a copy: a second process of a node (rule W5)."""
         node, verdict = hello.node_id, self.copies.judge(hello, self._replica.now_ms)
         if verdict is Verdict.NODE:
             return None
         if verdict is Verdict.UNSURE:
             self.on_doubt(node)
-            return CommandFailed(f"node {node} seems to be connected as another process; it is being called")
-        return CommandFailed(
+            return Refused(f"node {node} seems to be connected as another process; it is being called")
+        return Refused(
             f"node {node} runs twice, or an old copy was put back: this is start {hello.boot} of its data "
             f"directory, and start {self.copies.boot_of(node)} was reached at its address as another process",
             copy=True,

@@ -15,7 +15,7 @@ from balsadb.server.peers import names
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.snapshots import STEP_SECONDS_MAX, Line
 from balsadb.server.peers.trust import Introduction, PeerTrust, Untrusted, certificate_of
-from balsadb.wire.frame import CommandFailed, Proof, encode_handshake
+from balsadb.wire.frame import Proof, Refused, encode_handshake
 from balsadb.wire.handshake import STATE
 
 PROBE_SECONDS: Final = 5
@@ -64,7 +64,7 @@ class Calls:
             line.decoder.expect_greeting()
             writer.write(encode_handshake(answer))
             answer = introduction.take(await line.receive(STEP_SECONDS_MAX))
-        if isinstance(answer, CommandFailed):
+        if isinstance(answer, Refused):
             raise ProtocolError(answer.reason)
         line.decoder.expect_transfer()
 

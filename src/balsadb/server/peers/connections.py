@@ -31,10 +31,10 @@ from balsadb.server.tls.listener import TlsListener
 from balsadb.util.address import format_address
 from balsadb.wire.frame import (
     Challenge,
-    CommandFailed,
     FrameDecoder,
     Hello,
     Proof,
+    Refused,
     Welcome,
     encode_handshake,
     encode_messages,
@@ -76,7 +76,7 @@ class _Outbound(asyncio.Protocol):
         self._introduction = Introduction(trust, hello)
         self._decoder = FrameDecoder(handshake=True)
         self.transport: asyncio.Transport | None = None
-        self.answer: asyncio.Future[Welcome | CommandFailed] = asyncio.get_running_loop().create_future()
+        self.answer: asyncio.Future[Welcome | Refused] = asyncio.get_running_loop().create_future()
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -171,7 +171,7 @@ class _Inbound(asyncio.Protocol):
         if isinstance(answer, Challenge):
             self._decoder.expect_greeting()
             return
-        if isinstance(answer, CommandFailed):
+        if isinstance(answer, Refused):
             remote = sockets.remote(self.transport)
             event_log.say("peer-refused", "warning", peer=hello.node_id, remote=remote, message=answer.reason)
             self.transport.close()
@@ -403,7 +403,7 @@ class Peers:
         except BaseException:
             transport.abort()
             raise
-        if isinstance(answer, CommandFailed):
+        if isinstance(answer, Refused):
             reason: str | None = self.admission.refused(answer)
         else:
             reason = self.admission.welcomed(node, answer)

@@ -33,9 +33,9 @@ from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX
 from balsadb.wire.handshake import (
     SHARED_SECRET,
     Challenge,
-    CommandFailed,
     Hello,
     Proof,
+    Refused,
     Welcome,
 )
 from balsadb.wire.proof import NONCE_BYTES, SECRET_BYTES_MIN, answer_proof, caller_proof, equal
@@ -164,7 +164,7 @@ class Introduction:
             hello = msgspec.structs.replace(hello, authentication=SHARED_SECRET, nonce=nonce)
         self.hello = hello
 
-    def take(self, greeting: object) -> Proof | Welcome | CommandFailed:
+    def take(self, greeting: object) -> Proof | Welcome | Refused:
         """Return the proof that must be sent, or the other side's final answer.
 
         Raises Untrusted if the other side fails to authenticate, and ProtocolError on an unexpected frame.
@@ -174,16 +174,16 @@ class Introduction:
                 raise self._untrusted("it asks for the proof of a shared secret (--peer-secret-file)")
             self._nonce = greeting.nonce
             return Proof(caller_proof(self._secret, self.hello, greeting.nonce))
-        if not isinstance(greeting, Welcome | CommandFailed):
+        if not isinstance(greeting, Welcome | Refused):
             raise ProtocolError("the answer to a hello is no welcome")
         if self._secret is None or self._is_proved(greeting):
             return greeting
-        if isinstance(greeting, CommandFailed):
+        if isinstance(greeting, Refused):
             # Don't act on an unauthenticated refusal: an attacker could claim that we were removed.
             raise self._untrusted(f"it refuses us, and proves nothing: {greeting.reason}")
         raise self._untrusted("it does not prove that it knows the shared secret (--peer-secret-file)")
 
-    def _is_proved(self, answer: Welcome | CommandFailed) -> bool:
+    def _is_proved(self, answer: Welcome | Refused) -> bool:
         if self._secret is None or self._nonce is None:
             return False
         return equal(answer.proof, answer_proof(self._secret, self.hello, self._nonce, answer))
@@ -202,7 +202,7 @@ class Reception:
     def __init__(
         self,
         trust: PeerTrust,
-        answer: Callable[[Hello], Welcome | CommandFailed],
+        answer: Callable[[Hello], Welcome | Refused],
         certificate: Certificate | None,
     ) -> None:
         """`answer` decides on an authenticated hello; `certificate` is the dialler's, if it has one."""
@@ -213,7 +213,7 @@ class Reception:
         self._nonce: bytes | None = None
         """The nonce of our challenge; valid for a single proof."""
 
-    def take(self, greeting: object) -> Challenge | Welcome | CommandFailed:
+    def take(self, greeting: object) -> Challenge | Welcome | Refused:
         """Return the frame to send in response. Raises ProtocolError on an unexpected frame."""
         if isinstance(greeting, Hello) and self.hello is None:
             self.hello = greeting
@@ -223,7 +223,7 @@ class Reception:
             return self._examine(self.hello, greeting, nonce)
         raise ProtocolError("a peer sent a frame out of place")
 
-    def _hear(self, hello: Hello) -> Challenge | Welcome | CommandFailed:
+    def _hear(self, hello: Hello) -> Challenge | Welcome | Refused:
         problem = self._trust.objection(hello.node_id, self._certificate)
         if problem is not None:
             return self._refuse("identity", hello, problem)
@@ -236,20 +236,20 @@ class Reception:
         self._nonce = secrets.token_bytes(NONCE_BYTES)
         return Challenge(self._nonce)
 
-    def _examine(self, hello: Hello, proof: Proof, nonce: bytes) -> Welcome | CommandFailed:
+    def _examine(self, hello: Hello, proof: Proof, nonce: bytes) -> Welcome | Refused:
         assert self._trust.secrets is not None
         for secret in chain.from_iterable(map(_spellings, self._trust.secrets.believed)):
             if equal(proof.proof, caller_proof(secret, hello, nonce)):
                 answer = self._answer(hello)
-                if isinstance(answer, CommandFailed):
+                if isinstance(answer, Refused):
                     answer = answer.cut()
                 sealed = answer_proof(secret, hello, nonce, answer)
                 return msgspec.structs.replace(answer, proof=sealed)
         return self._refuse("secret", hello, "the two nodes have different shared secrets")
 
-    def _refuse(self, kind: str, hello: Hello, problem: str) -> CommandFailed:
+    def _refuse(self, kind: str, hello: Hello, problem: str) -> Refused:
         self._trust.refusals[kind] += 1
-        return CommandFailed(f"node {hello.node_id} is not believed: {problem}")
+        return Refused(f"node {hello.node_id} is not believed: {problem}")
 
 
 def certificate_of(transport: asyncio.BaseTransport | asyncio.StreamWriter) -> Mapping[str, Any] | None:
