@@ -28,7 +28,7 @@ class ScriptError(Exception):
         """The error reply: code and message."""
 
 
-MISTAKES: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
+INTERNAL_ERRORS: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
 """Exceptions that indicate a bug in the interpreter or in a command. A legacy run (see `Host.is_legacy`)
 turns them into an error reply. Other runs let them propagate: the bug may affect only this node, which must
 not decide alone what the script did.
@@ -37,8 +37,8 @@ _get_recursion_limit: Final = sys.getrecursionlimit
 _set_recursion_limit: Final = sys.setrecursionlimit
 
 
-def mistake_text(error: Exception) -> bytes:
-    """Return the error reply for one of `MISTAKES`."""
+def internal_error_text(error: Exception) -> bytes:
+    """Return the error reply for one of `INTERNAL_ERRORS`."""
     return b"ERR the interpreter has failed with %b; nothing was done" % type(error).__name__.encode()
 
 
@@ -62,10 +62,10 @@ class Program:
         _set_recursion_limit(limit + FRAMES_MAX)  # independent of the caller's stack depth
         try:
             return self.execute(run, keys, arguments)
-        except MISTAKES as error:
+        except INTERNAL_ERRORS as error:
             if not run.is_legacy:
                 raise
-            raise ScriptError(mistake_text(error)) from error
+            raise ScriptError(internal_error_text(error)) from error
         finally:
             _set_recursion_limit(limit)
             self.steps = steps - run.steps + ITEM_STEPS * run.looked

@@ -11,7 +11,14 @@ import sys
 from typing import Any, Final
 
 from balsadb.lua.compiler.loader import Chunk
-from balsadb.lua.execution import MISTAKES, Program, error_text, execute, give_globals, mistake_text
+from balsadb.lua.execution import (
+    INTERNAL_ERRORS,
+    Program,
+    error_text,
+    execute,
+    give_globals,
+    internal_error_text,
+)
 from balsadb.lua.runtime.arrays import array
 from balsadb.lua.runtime.failure import LimitExceeded, LuaError, LuaSyntaxError
 from balsadb.lua.runtime.host import Host
@@ -63,10 +70,10 @@ class Library:
             raise LuaSyntaxError(_TIMEOUT) from None
         except (LuaError, TypeError) as error:
             raise LuaSyntaxError(b"ERR Error registering functions: " + error_text(run, error)) from None
-        except MISTAKES as error:
+        except INTERNAL_ERRORS as error:
             if not run.is_legacy:
                 raise
-            raise LuaSyntaxError(mistake_text(error)) from error
+            raise LuaSyntaxError(internal_error_text(error)) from error
         finally:
             sys.setrecursionlimit(limit)
         if not found:

@@ -8,19 +8,19 @@ from typing import Final
 
 from balsadb.lua.compiler.expressions import (
     Arithmetic,
-    Choice,
+    ClientArgument,
     Comparison,
     Concatenation,
     Constant,
     Expression,
     Index,
     Length,
+    Logical,
     MissingGlobal,
     Negative,
     Not,
     Variable,
-    Word,
-    is_countable,
+    is_numeric_key,
 )
 from balsadb.lua.compiler.generated import Line, Module
 from balsadb.lua.compiler.syntax import (
@@ -34,8 +34,8 @@ from balsadb.lua.compiler.syntax import (
     Name,
     Node,
     Parenthesis,
-    Rest,
     Unary,
+    Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
 from balsadb.lua.runtime.limits import BLOCKS_MAX, LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
@@ -100,9 +100,9 @@ class ExpressionWriter:
                 site = self.site = Site(self.line)
         self.lines.append((self.depth, text, site))
 
-    def attempt(self, quick: Sequence[str], slow: Sequence[str], lines: Sequence[int] = ()) -> None:
+    def attempt(self, fast: Sequence[str], slow: Sequence[str], lines: Sequence[int] = ()) -> None:
         """Emit a fast path with its slow path in the `except` clause. `lines` are their Lua source lines."""
-        for head, texts in ("try:", quick), ("except FAILED:", slow):
+        for head, texts in ("try:", fast), ("except FAILED:", slow):
             self.put(head)
             self.depth += 1
             for place, text in enumerate(texts):
@@ -114,16 +114,16 @@ class ExpressionWriter:
         """Emit assignments of values or, with `test`, of their truth values as Python booleans."""
         module = self.module
         self.line = pairs[0][1].line
-        quick = [f"{name} = {value.test(module) if test else value.quick(module)}" for name, value in pairs]
+        fast = [f"{name} = {value.test(module) if test else value.fast(module)}" for name, value in pairs]
         if any(value.fails for _, value in pairs):
             again = "test_again" if test else "again"
             slow = [f"{name} = {again}({module.slow(value)})" for name, value in pairs]
-            self.attempt(quick, slow, [value.line for _, value in pairs])
+            self.attempt(fast, slow, [value.line for _, value in pairs])
         else:
-            for text in quick:
+            for text in fast:
                 self.put(text)
 
-    def held(self, expression: Expression) -> Variable:
+    def spill(self, expression: Expression) -> Variable:
         """Evaluate an expression now, into a temporary variable."""
         name = self.module.temporary()
         self.assign((name, expression))
@@ -135,7 +135,7 @@ class ExpressionWriter:
         pairs = [(name, value) for name, value in zip(names, expressions, strict=True) if name]
         if pairs:
             self.assign(*pairs)
-        return [name or value.quick(self.module) for name, value in zip(names, expressions, strict=True)]
+        return [name or value.fast(self.module) for name, value in zip(names, expressions, strict=True)]
 
     def name_result(self) -> str:
         """Return the variable for a result: the pending `target`, or else a new temporary."""
@@ -150,7 +150,7 @@ class ExpressionWriter:
         """
         self.steps += not isinstance(node, Literal | Name)
         found = self._value(node)
-        return self.held(found) if found.height > _HEIGHT_MAX else found
+        return self.spill(found) if found.height > _HEIGHT_MAX else found
 
     def _value(self, node: Node) -> Expression:
         match node:
@@ -172,14 +172,14 @@ class ExpressionWriter:
                 return self.constructor(node)
             case Function():
                 return self.closure(node)
-            case Rest():
+            case Vararg():
                 name = self.module.temporary()
                 self.put(f"{name} = rest[0] if rest else None")
                 return Variable(node.line, name)
         raise NotImplementedError(node)
 
     def values(self, nodes: Sequence[Node], keeps_locals: bool = False) -> list[Expression]:
-        """Translate expressions so that they are evaluated from left to right. See `settle` for
+        """Translate expressions so that they are evaluated from left to right. See `keep_order` for
         `keeps_locals`.
         """
         found: list[Expression] = []
@@ -187,11 +187,11 @@ class ExpressionWriter:
             start = len(self.lines)
             value = self.value(node)
             if found and len(self.lines) > start:
-                self.settle(found, start, keeps_locals)
+                self.keep_order(found, start, keeps_locals)
             found.append(value)
         return found
 
-    def settle(self, before: list[Expression], start: int, keeps_locals: bool = False) -> None:
+    def keep_order(self, before: list[Expression], start: int, keeps_locals: bool = False) -> None:
         """Preserve evaluation order: move the values in `before` into temporaries ahead of the lines from
         `start` on.
 
@@ -202,14 +202,14 @@ class ExpressionWriter:
         del self.lines[start:]
         for place, value in enumerate(before):
             if lines and not is_constant(value, keeps_locals):
-                before[place] = self.held(value)
+                before[place] = self.spill(value)
         self.lines += lines
 
     def aligned(self, node: Node, part: Expression) -> Expression:
         """Evaluate a subexpression separately if it is on another source line, so that errors report that
         line.
         """
-        return self.held(part) if part.fails and part.line != node.line else part
+        return self.spill(part) if part.fails and part.line != node.line else part
 
     def read(self, node: Name) -> Expression:
         """Return the value of a variable."""
@@ -217,7 +217,7 @@ class ExpressionWriter:
         if local is not None:
             kind = b"local" if local.function is self.function else b"upvalue"
             text = f"{local.text}[0]" if local.boxed else local.text
-            found = Word if local.is_word and not local.reassigned else Variable
+            found = ClientArgument if local.is_argument and not local.reassigned else Variable
             return found(node.line, text, (kind, node.name), local.counts and not local.reassigned)
         if not module.are_fixed:
             return Index(node.line, self.environment(), Constant(node.line, node.name), b"global")
@@ -236,7 +236,7 @@ class ExpressionWriter:
         if isinstance(owner, Name) and owner.local is None and owner.name in module.items:
             assert isinstance(place, Literal)
             words = self.words.setdefault(self.known.words[owner.name], f"w{len(self.words)}")
-            return Word(node.line, f"{words}[{int(place.value) - 1}]", (b"field", b"?"))
+            return ClientArgument(node.line, f"{words}[{int(place.value) - 1}]", (b"field", b"?"))
         table, key = self.values((node.table, node.key))
         if isinstance(table, Constant) and isinstance(key, Constant) and type(table.constant) is FrozenTable:
             name = key.constant if type(key.constant) is bytes else b"?"
@@ -269,9 +269,9 @@ class ExpressionWriter:
         parts = [self.aligned(node, part) for part in self.values([*nodes, rest])]
         whole, name = Concatenation(node.line, *parts), self.module.temporary()
         self.line = node.line
-        quick = f"{name} = {whole.quick(self.module)}"
+        fast = f"{name} = {whole.fast(self.module)}"
         long = f"if len({name}) > {SHORT_BYTES_MAX}: run.spend_bytes(len({name}))"
-        self.attempt([quick, long], [f"{name} = again({self.module.slow(whole)})"])
+        self.attempt([fast, long], [f"{name} = again({self.module.slow(whole)})"])
         return Variable(node.line, name)
 
     def choice(self, node: Binary) -> Expression:
@@ -289,7 +289,7 @@ class ExpressionWriter:
         # The name that Lua's error messages give it.
         name_of = right.name if not is_and and _is_and(node.left) else NAMELESS
         if len(self.lines) == before:
-            return Choice(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)
+            return Logical(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)
         inner = [(depth + 1, text, site) for depth, text, site in self.lines[before:]]
         del self.lines[before:]
         name = self.module.temporary()
@@ -315,14 +315,14 @@ class ExpressionWriter:
         for place, (key, value) in enumerate(node.fields, start=1):
             if key is not None:
                 self.keyed_field(table, key, value)
-            elif place == len(node.fields) and isinstance(value, Call | Rest):
+            elif place == len(node.fields) and isinstance(value, Call | Vararg):
                 several = self.several(value)
                 self.numbered_fields(table, number, items)
                 self.put(f"extend(run, {table}, {number + len(items)}, ({several},))")
                 items = []
             else:
                 found = self.value(value)
-                items.append(found if is_constant(found) else self.held(found))
+                items.append(found if is_constant(found) else self.spill(found))
                 if len(items) == _ITEMS_AT_ONCE:
                     self.numbered_fields(table, number, items)
                     number, items = number + len(items), []
@@ -332,7 +332,7 @@ class ExpressionWriter:
     def keyed_field(self, table: str, key: Node, value: Node) -> None:
         place, content = self.values((key, value))
         [key_text, text] = self.sure((place, content))
-        if is_countable(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
+        if is_numeric_key(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
             is_nil = isinstance(content, Constant) and content.constant is None
             # A field set to nil must leave no entry, or a later assignment would get its position in `pairs`
             # order.
@@ -342,7 +342,7 @@ class ExpressionWriter:
 
     def numbered_fields(self, table: str, number: int, items: Sequence[Expression]) -> None:
         for place, item in enumerate(items, start=number + 1):
-            self.put(f"{table}[{float(place)}] = {item.quick(self.module)}")
+            self.put(f"{table}[{float(place)}] = {item.fast(self.module)}")
 
     # ------------------------------------------------------------------------- calls
 
@@ -353,11 +353,11 @@ class ExpressionWriter:
             self.put(f"if type({name}) is tuple: {name} = {name}[0] if {name} else None")
         return Variable(node.line, name)
 
-    def several(self, node: Call | Rest) -> str:
+    def several(self, node: Call | Vararg) -> str:
         """Return Python code for all values of a call or of `...`, starred unless there is always exactly
         one.
         """
-        if isinstance(node, Rest):
+        if isinstance(node, Vararg):
             return "*rest"
         name = self.module.temporary()
         if self.call(node, f"{name} = "):
@@ -366,14 +366,14 @@ class ExpressionWriter:
 
     def listed(self, nodes: Sequence[Node]) -> list[str]:
         """Return Python code for an expression list, whose last expression may expand to multiple values."""
-        if not nodes or not isinstance(nodes[-1], Call | Rest):
+        if not nodes or not isinstance(nodes[-1], Call | Vararg):
             return self.sure(self.values(nodes))
         values, last = self.values(nodes[:-1]), nodes[-1]
-        if isinstance(last, Rest):
+        if isinstance(last, Vararg):
             self.put(f"run.steps -= len(rest) // {REST_A_STEP}")
         start = len(self.lines)
         several = self.several(last)
-        self.settle(values, start)
+        self.keep_order(values, start)
         return [*self.sure(values), several]
 
     def call(self, node: Call, target: str, tail: bool = False) -> bool:
@@ -390,11 +390,11 @@ class ExpressionWriter:
             found = [self.value(node.function)]
             start = len(self.lines)
             arguments = self.listed(node.arguments)
-            self.settle(found, start)
+            self.keep_order(found, start)
             [value] = found
-            called, name = value.quick(self.module), value.name
+            called, name = value.fast(self.module), value.name
             if not called.isidentifier():
-                called = self.held(value).text
+                called = self.spill(value).text
             function = value.constant if isinstance(value, Constant) else None
         words += arguments
         self.line = node.line
@@ -424,13 +424,13 @@ class ExpressionWriter:
         assert node.method is not None
         owner = self.value(node.function)
         if not isinstance(owner, Variable) or not is_constant(owner):
-            owner = self.held(owner)
+            owner = self.spill(owner)
         found = Index(node.line, owner, Constant(node.line, node.method), b"method")
         name, text = self.module.temporary(), owner.text
         of_strings = self.module.constant(get(self.known.strings, node.method))
         self.line = node.line
         self.attempt(
-            [f"{name} = {of_strings} if type({text}) is bytes else {found.quick(self.module)}"],
+            [f"{name} = {of_strings} if type({text}) is bytes else {found.fast(self.module)}"],
             [f"{name} = again({self.module.slow(found)})"],
         )
         return name, text
@@ -457,6 +457,6 @@ def _is_and(node: Node) -> bool:
 def is_constant(value: Expression, keeps_locals: bool = False) -> bool:
     """Return whether no function call can change the value."""
     if isinstance(value, Variable):
-        in_box = value.text.endswith("]") and not isinstance(value, Word)
+        in_box = value.text.endswith("]") and not isinstance(value, ClientArgument)
         return not in_box or (keeps_locals and value.name[0] == b"local")
     return isinstance(value, Constant)

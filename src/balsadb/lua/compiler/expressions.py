@@ -1,6 +1,6 @@
 """Side-effect-free Lua expressions, each with a fast path and a slow path.
 
-`quick` returns the fast path: Python code that is correct for numbers, strings and plain tables, and
+`fast` returns the fast path: Python code that is correct for numbers, strings and plain tables, and
 otherwise raises one of FAILED before it has any effect. `value`, the slow path, then evaluates the expression
 again with Lua's full semantics.
 """
@@ -51,7 +51,7 @@ class Expression:
     """Whether the fast path may raise."""
     is_number = False
     """Whether the fast path yields a number whenever it does not raise."""
-    is_word = False
+    is_argument = False
     """Whether the value is an element of KEYS or ARGV, and therefore a string or nil."""
     name = NAMELESS
     """How error messages refer to the value, such as local 'x'."""
@@ -63,7 +63,7 @@ class Expression:
             if part.height >= self.height:
                 self.height = part.height + 1
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         """Return the Python code of the fast path."""
         raise NotImplementedError
 
@@ -79,19 +79,19 @@ class Expression:
 
 def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
     """Return Python code for the first and the second use of a value that must be evaluated only once."""
-    text = expression.quick(pool)
+    text = expression.fast(pool)
     if isinstance(expression, Constant | Variable):
         return text, text
     name = pool.temporary()
     return f"({name} := {text})", name
 
 
-def weighed(expression: Expression, pool: Pool) -> str:
+def charged(expression: Expression, pool: Pool) -> str:
     """Return Python code for a compared value or a table key, which charges steps if it is a long string."""
     if expression.is_number or isinstance(expression, Constant):
-        return expression.quick(pool)
+        return expression.fast(pool)
     text, again = twice(expression, pool)
-    return f"({again} if type({text}) is float else weigh(run, {again}))"
+    return f"({again} if type({text}) is float else charge_string(run, {again}))"
 
 
 class Constant(Expression):
@@ -103,7 +103,7 @@ class Constant(Expression):
         self.name = name
         self.is_number = type(value) is float
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         return pool.constant(self.constant)
 
     def test(self, pool: Pool) -> str:
@@ -122,7 +122,7 @@ class Variable(Expression):
         self.name = name
         self.is_number = is_number
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         return self.text
 
     def value(self, run: Run, scope: Scope) -> Value:
@@ -134,10 +134,10 @@ def boolean(condition: bool) -> Boolean:
     return TRUE if condition else FALSE
 
 
-class Word(Variable):
+class ClientArgument(Variable):
     """An element of KEYS or ARGV, such as `ARGV[1]`."""
 
-    is_word = True
+    is_argument = True
 
 
 class MissingGlobal(Expression):
@@ -149,7 +149,7 @@ class MissingGlobal(Expression):
         super().__init__(line)
         self.missing = text
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         return "NIL[0]"
 
     def value(self, run: Run, scope: Scope) -> Value:
@@ -166,9 +166,9 @@ class Index(Expression):
         text = key.constant if isinstance(key, Constant) and type(key.constant) is bytes else b"?"
         self.name = kind, text
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         table, key = self.parts
-        return f"{table.quick(pool)}[{weighed(key, pool)}]"
+        return f"{table.fast(pool)}[{charged(key, pool)}]"
 
     def value(self, run: Run, scope: Scope) -> Value:
         table, key = self.parts
@@ -185,11 +185,11 @@ class Arithmetic(Expression):
         super().__init__(line, left, right)
         self.operator = operator
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         a, b = (_number(part, pool) for part in self.parts)
         match self.operator:
             case b"+":
-                if not any(part.is_number or part.is_word for part in self.parts):
+                if not any(part.is_number or part.is_argument for part in self.parts):
                     b = f"-{b}"  # Python's `+` would concatenate two strings, but `-` raises
                     return f"({a} - {b})"
             case b"%":
@@ -216,8 +216,8 @@ EVENTS: Final = {
 
 def _number(operand: Expression, pool: Pool) -> str:
     """Return Python code for an arithmetic operand. Elements of KEYS and ARGV are converted to numbers."""
-    text = operand.quick(pool)
-    return f"number_of({text})" if operand.is_word else text
+    text = operand.fast(pool)
+    return f"number_of({text})" if operand.is_argument else text
 
 
 class Negative(Expression):
@@ -226,8 +226,8 @@ class Negative(Expression):
     fails = True
     is_number = True
 
-    def quick(self, pool: Pool) -> str:
-        return f"(-{self.parts[0].quick(pool)})"
+    def fast(self, pool: Pool) -> str:
+        return f"(-{self.parts[0].fast(pool)})"
 
     def value(self, run: Run, scope: Scope) -> Value:
         [operand] = self.parts
@@ -241,8 +241,8 @@ class Length(Expression):
     fails = True
     is_number = True
 
-    def quick(self, pool: Pool) -> str:
-        return f"length(run, {self.parts[0].quick(pool)})"
+    def fast(self, pool: Pool) -> str:
+        return f"length(run, {self.parts[0].fast(pool)})"
 
     def value(self, run: Run, scope: Scope) -> Value:
         [operand] = self.parts
@@ -254,16 +254,16 @@ class Concatenation(Expression):
 
     fails = True
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         texts = [self._part(part, pool) for part in self.parts]
         return " + ".join(texts) if len(texts) == 2 else f"join(({', '.join(texts)}))"
 
     @staticmethod
     def _part(part: Expression, pool: Pool) -> str:
         if isinstance(part, Constant) and type(part.constant) is bytes:
-            return part.quick(pool)
+            return part.fast(pool)
         if part.is_number:
-            return f"number_text({part.quick(pool)})"
+            return f"number_text({part.fast(pool)})"
         text, again = twice(part, pool)
         return f"({again} if type({text}) is bytes else number_text({again}))"
 
@@ -276,7 +276,7 @@ class Concatenation(Expression):
 class Condition(Expression):
     """An expression whose value is a boolean."""
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         return f"(TRUE if {self.test(pool)} else FALSE)"
 
     def holds(self, run: Run, scope: Scope) -> bool:
@@ -303,7 +303,7 @@ class Comparison(Condition):
         if isinstance(right, Constant) and type(right.constant) not in (bytes, float):
             operator = {"==": "is", "!=": "is not"}.get(operator, operator)
         is_easy = right.is_number or isinstance(right, Constant)
-        return f"({left.quick(pool) if is_easy else weighed(left, pool)} {operator} {right.quick(pool)})"
+        return f"({left.fast(pool) if is_easy else charged(left, pool)} {operator} {right.fast(pool)})"
 
     def holds(self, run: Run, scope: Scope) -> bool:
         left, right = (part.value(run, scope) for part in self.parts)
@@ -332,7 +332,7 @@ class Not(Condition):
         return not is_true(self.parts[0].value(run, scope))
 
 
-class Choice(Expression):
+class Logical(Expression):
     """`left and right`, `left or right`."""
 
     def __init__(
@@ -343,16 +343,16 @@ class Choice(Expression):
         self.is_and = is_and
         self.fails = left.fails or right.fails
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         left, right = self.parts
         if isinstance(left, Condition) and self.is_and:
-            return f"({right.quick(pool)} if {left.test(pool)} else FALSE)"
-        if isinstance(left, Choice) and left.is_and and not self.is_and:
+            return f"({right.fast(pool)} if {left.test(pool)} else FALSE)"
+        if isinstance(left, Logical) and left.is_and and not self.is_and:
             condition, chosen = left.parts
             if isinstance(chosen, Constant) and is_true(chosen.constant):  # `condition and 1 or 0`
-                return f"({chosen.quick(pool)} if {condition.test(pool)} else {right.quick(pool)})"
+                return f"({chosen.fast(pool)} if {condition.test(pool)} else {right.fast(pool)})"
         text, again = twice(left, pool)
-        first, second = (right.quick(pool), again) if self.is_and else (again, right.quick(pool))
+        first, second = (right.fast(pool), again) if self.is_and else (again, right.fast(pool))
         return f"({first} if {text} is not None and {again} is not FALSE else {second})"
 
     def test(self, pool: Pool) -> str:
@@ -370,9 +370,9 @@ class Store(Expression):
 
     fails = True
 
-    def quick(self, pool: Pool) -> str:
+    def fast(self, pool: Pool) -> str:
         table, key, value = self.parts
-        return f"{Index(self.line, table, key).quick(pool)} = {value.quick(pool)}"
+        return f"{Index(self.line, table, key).fast(pool)} = {value.fast(pool)}"
 
     def value(self, run: Run, scope: Scope) -> Value:
         table, key, value = self.parts
@@ -392,10 +392,10 @@ def variables_of(expression: Expression) -> list[str]:
     return list(found)
 
 
-def is_countable(expression: Expression) -> bool:
+def is_numeric_key(expression: Expression) -> bool:
     """Return whether a value is known to be a number that is a valid table key, so neither nil nor NaN."""
     if isinstance(expression, Arithmetic) and expression.operator in (b"+", b"-"):
-        return all(map(is_countable, expression.parts))
+        return all(map(is_numeric_key, expression.parts))
     if isinstance(expression, Constant):
         return type(expression.constant) is float and math.isfinite(expression.constant)
     return isinstance(expression, Length) or (isinstance(expression, Variable) and expression.is_number)

@@ -18,28 +18,28 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.lua.compiler.expression_writer import NEW_STEPS, ExpressionWriter, callee, is_constant, packed
-from balsadb.lua.compiler.expressions import Constant, Expression, Store, Variable, is_countable
+from balsadb.lua.compiler.expressions import Constant, Expression, Store, Variable, is_numeric_key
 from balsadb.lua.compiler.generated import LEAVE, Globals, Line, Module
 from balsadb.lua.compiler.syntax import (
     Assignment,
     Block,
     Break,
     Call,
-    Count,
+    CallStatement,
     Declaration,
-    Execution,
     Field,
     Function,
+    GenericFor,
     If,
-    Iteration,
     Local,
     LocalFunction,
     Loop,
     Name,
     Node,
-    Rest,
+    NumericFor,
     Return,
     Statement,
+    Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
 from balsadb.lua.runtime.limits import DEPTH_MAX, LOOPS_MAX
@@ -139,7 +139,7 @@ class FunctionWriter(ExpressionWriter):
 
     def statement(self, node: Statement) -> None:
         match node:
-            case Execution():
+            case CallStatement():
                 self.call(node.call, "")
             case Declaration():
                 self.declaration(node)
@@ -148,10 +148,10 @@ class FunctionWriter(ExpressionWriter):
             case If():
                 self.cases(node.cases, node.otherwise)
             case Return():
-                self.give_back(node.values)
-            case Count():
+                self.return_statement(node.values)
+            case NumericFor():
                 self.count(node)
-            case Iteration():
+            case GenericFor():
                 self.iteration(node)
             case Loop():
                 self.loop(node)
@@ -166,7 +166,7 @@ class FunctionWriter(ExpressionWriter):
 
     def adjusted(self, nodes: Sequence[Node], count: int) -> list[Expression]:
         """Adjust an expression list to exactly `count` values, by Lua's rules."""
-        if 0 < len(nodes) < count and isinstance(nodes[-1], Call | Rest):
+        if 0 < len(nodes) < count and isinstance(nodes[-1], Call | Vararg):
             names = [self.module.temporary() for _ in range(count)]
             self.put(f"{', '.join(names)} = adjust({count}, {', '.join(self.listed(nodes))})")
             return [Variable(self.line, name) for name in names]
@@ -181,7 +181,7 @@ class FunctionWriter(ExpressionWriter):
         values = self.adjusted(node.values, len(node.names))
         self.target = ""
         for local, value in zip(node.names, values, strict=True):
-            local.is_word = value.is_word
+            local.is_argument = value.is_argument
         if any(local.boxed for local in node.names):
             for local, value in zip(node.names, values, strict=True):
                 self.declare(local, value)
@@ -202,7 +202,7 @@ class FunctionWriter(ExpressionWriter):
         local = node.name
         if local.boxed:
             self.put(f"{local.text} = [None]")
-            self.put(f"{local.text}[0] = {self.closure(node.function).quick(self.module)}")
+            self.put(f"{local.text}[0] = {self.closure(node.function).fast(self.module)}")
         else:
             self.assign((local.text, self.closure(node.function, local)))
 
@@ -212,7 +212,7 @@ class FunctionWriter(ExpressionWriter):
             place = self.place(target)
             start = len(self.lines)
             value = self.value(content)
-            self.settle(place, start)
+            self.keep_order(place, start)
             self.store(target, place, value, node.last_line)
             return
         places = [[self.fixed(part) for part in self.place(target)] for target in node.targets]
@@ -224,7 +224,7 @@ class FunctionWriter(ExpressionWriter):
         """Copy a value into a temporary, unless it is a constant, so that later assignments cannot
         change it.
         """
-        return value if isinstance(value, Constant) else self.held(value)
+        return value if isinstance(value, Constant) else self.spill(value)
 
     def place(self, target: Name | Field) -> list[Expression]:
         """Return the table and key of an assignment target, or nothing if the target is a variable."""
@@ -243,14 +243,14 @@ class FunctionWriter(ExpressionWriter):
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS
-        quick = []
-        if not is_countable(key) and not (isinstance(key, Constant) and type(key.constant) is bytes):
-            key = key if is_constant(key) else self.held(key)
-            text = key.quick(self.module)
-            quick = [f"if {text} is None or {text} != {text}: raise AGAIN"]
+        fast = []
+        if not is_numeric_key(key) and not (isinstance(key, Constant) and type(key.constant) is bytes):
+            key = key if is_constant(key) else self.spill(key)
+            text = key.fast(self.module)
+            fast = [f"if {text} is None or {text} != {text}: raise AGAIN"]
         self.line = line
         whole = Store(line, table, key, value)
-        self.attempt([*quick, whole.quick(self.module)], [f"again({self.module.slow(whole)})"])
+        self.attempt([*fast, whole.fast(self.module)], [f"again({self.module.slow(whole)})"])
 
     # ------------------------------------------------------------------------- flow
 
@@ -299,13 +299,13 @@ class FunctionWriter(ExpressionWriter):
             self.cases(cases[_CASES_MAX:], otherwise)
             self.depth -= 1
 
-    def give_back(self, nodes: Sequence[Node]) -> None:
+    def return_statement(self, nodes: Sequence[Node]) -> None:
         """Emit `return`."""
         if len(nodes) == 1 and isinstance(nodes[0], Call):
             name = self.module.temporary()
             self.call(nodes[0], f"{name} = ", tail=True)
             text = name
-        elif len(nodes) == 1 and not isinstance(nodes[0], Rest):
+        elif len(nodes) == 1 and not isinstance(nodes[0], Vararg):
             [text] = self.sure([self.value(nodes[0])])
         else:
             text = packed(self.listed(nodes))
@@ -351,7 +351,7 @@ class FunctionWriter(ExpressionWriter):
             self.put(f"if {self.test(node.condition)}: break")
         self.leave_loop(start)
 
-    def count(self, node: Count) -> None:
+    def count(self, node: NumericFor) -> None:
         """Emit a numeric `for` loop. Its steps are charged for a batch of iterations at a time."""
         bounds = self.sure(self.values(node.bounds))
         local = node.name
@@ -366,7 +366,7 @@ class FunctionWriter(ExpressionWriter):
         words = ", ".join(["run", str(steps), *bounds])
         self.lines[start[0] - 1] = depth, f"{head}counted({words}):", site
 
-    def iteration(self, node: Iteration) -> None:
+    def iteration(self, node: GenericFor) -> None:
         """Emit a generic `for` loop."""
         known, site = self.known_iteration(node)
         names = [self.module.temporary() if local.boxed else local.text for local in node.names]
@@ -380,9 +380,9 @@ class FunctionWriter(ExpressionWriter):
         else:
             function, state, control = (self.fixed(value) for value in self.adjusted(node.values, 3))
             self.line = node.line
-            called, state_text = function.quick(self.module), state.quick(self.module)
+            called, state_text = function.fast(self.module), state.fast(self.module)
             step = self.module.temporary()
-            self.put(f"{step} = {control.quick(self.module)}")
+            self.put(f"{step} = {control.fast(self.module)}")
             start = self.enter_loop("while True:")
             site = Site(node.line, called=called)
             result = self.module.temporary()
@@ -397,7 +397,7 @@ class FunctionWriter(ExpressionWriter):
         self.statements(node.body)
         self.leave_loop(start)
 
-    def known_iteration(self, node: Iteration) -> tuple[str, Site]:
+    def known_iteration(self, node: GenericFor) -> tuple[str, Site]:
         """Return a Python iterator expression for `pairs(...)` or `ipairs(...)`, or "" for other loops."""
         site = Site(node.line)
         [call, *others] = node.values

@@ -17,7 +17,7 @@ NAME: Final = b"<name>"
 NUMBER: Final = b"<number>"
 STRING: Final = b"<string>"
 END: Final = b"<eof>"
-WRONG: Final = b"<wrong>"
+INVALID: Final = b"<wrong>"
 """The kind of an invalid token, whose value is the LuaSyntaxError to raise."""
 
 
@@ -25,7 +25,7 @@ class Token(NamedTuple):
     """A lexical token."""
 
     kind: bytes
-    """The keyword or operator itself, or one of NAME, NUMBER, STRING, END and WRONG."""
+    """The keyword or operator itself, or one of NAME, NUMBER, STRING, END and INVALID."""
     line: int
     """The line on which the token ends."""
     text: bytes
@@ -55,7 +55,7 @@ _ESCAPES: Final = dict(
 _UNFINISHED: Final = re.compile(rb"""["'](?:[^\\\r\n]|\\(?:\r\n|\n\r|.))*+""", re.DOTALL)
 
 
-class _Wrong(Exception):
+class _InvalidToken(Exception):
     """A malformed token. The arguments are the message and the text near the error."""
 
 
@@ -78,9 +78,9 @@ def tokens(source: bytes, chunk: bytes) -> list[Token]:
             start, line = line, line + len(_LINE.findall(text))
             try:
                 token = _literal(match, kind or "", text, line)
-            except _Wrong as error:
+            except _InvalidToken as error:
                 line = start if kind == "number" else line
-                found.append(Token(WRONG, line, b"", failure(chunk, line, *error.args)))
+                found.append(Token(INVALID, line, b"", failure(chunk, line, *error.args)))
                 return found
             if token is not None:
                 found.append(token)
@@ -99,7 +99,7 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
     if kind == "number":
         number = parse_number(text)
         if number is None:
-            raise _Wrong(b"malformed number", text)
+            raise _InvalidToken(b"malformed number", text)
         return Token(NUMBER, line, text, number)
     if kind == "string":
         value = text[1:-1]
@@ -109,7 +109,7 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
     if kind == "long":
         level, value = match["level"], match["text"]
         if not level and b"[[" in value:
-            raise _Wrong(b"nesting of [[...]] is deprecated", b"[")
+            raise _InvalidToken(b"nesting of [[...]] is deprecated", b"[")
         if text.startswith(b"-"):
             return None
         first = _LINE.match(value)
@@ -117,13 +117,13 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
         return Token(STRING, line, b"[%b[%b]%b]" % (level, value, level), value)
     if kind == "open":
         what = b"comment" if text.startswith(b"-") else b"string"
-        raise _Wrong(b"unfinished long " + what, END)
+        raise _InvalidToken(b"unfinished long " + what, END)
     if text.startswith(b"["):
-        raise _Wrong(b"invalid long string delimiter", text)
+        raise _InvalidToken(b"invalid long string delimiter", text)
     rest = _UNFINISHED.match(match.string, match.start())
     assert rest is not None
     at_end = rest.end() >= len(match.string) or match.string[rest.end() :] == b"\\"
-    raise _Wrong(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, rest[0]))
+    raise _InvalidToken(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, rest[0]))
 
 
 def _unescaped(escape: re.Match[bytes]) -> bytes:
@@ -132,5 +132,5 @@ def _unescaped(escape: re.Match[bytes]) -> bytes:
     if not text.isdigit():
         return _ESCAPES.get(text[0], text[:1])
     if int(text) > 255:
-        raise _Wrong(b"escape sequence too large", escape.string[: escape.start()])
+        raise _InvalidToken(b"escape sequence too large", escape.string[: escape.start()])
     return bytes([int(text)])

@@ -6,30 +6,30 @@ from collections import Counter
 from typing import Final
 
 from balsadb.lua.compiler.folding import Folder
-from balsadb.lua.compiler.lexer import END, NAME, STRING, WRONG, failure, tokens
+from balsadb.lua.compiler.lexer import END, INVALID, NAME, STRING, failure, tokens
 from balsadb.lua.compiler.syntax import (
     Assignment,
     Block,
     Break,
     Call,
+    CallStatement,
     Constructor,
-    Count,
     Declaration,
-    Execution,
     Field,
     Function,
+    GenericFor,
     If,
-    Iteration,
     Literal,
     Local,
     LocalFunction,
     Loop,
     Name,
     Node,
+    NumericFor,
     Parenthesis,
-    Rest,
     Return,
     Statement,
+    Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.limits import (
@@ -112,7 +112,7 @@ class Parser:
         self._last_line = self._line
         self._place += 1
         self._kind, self._line, self._text, self._value = self._tokens[self._place]
-        if self._kind is WRONG:
+        if self._kind is INVALID:
             raise self._value
 
     def _take(self, kind: bytes) -> bool:
@@ -284,7 +284,7 @@ class Parser:
             self._expect(b"do")
             body = self._block(local, loop=True)
             self._close(b"end", b"for", line)
-            return Count(line, local, bounds, body)
+            return NumericFor(line, local, bounds, body)
         if self._kind not in (b",", b"in"):
             raise self._error(b"'=' or 'in' expected")
         while self._take(b","):
@@ -295,7 +295,7 @@ class Parser:
         self._expect(b"do")
         body = self._block(*locals_, loop=True)
         self._close(b"end", b"for", line)
-        return Iteration(line, locals_, values, body)
+        return GenericFor(line, locals_, values, body)
 
     def _function_statement(self, line: int) -> Assignment:
         self._next()
@@ -326,7 +326,7 @@ class Parser:
     def _call_or_assignment(self, line: int) -> Statement:
         target = self._primary()
         if isinstance(target, Call):
-            return Execution(line, target)
+            return CallStatement(line, target)
         targets: list[Name | Field] = []
         while True:
             if not isinstance(target, Name | Field):
@@ -399,7 +399,7 @@ class Parser:
                     raise self._error(b"cannot use '...' outside a vararg function")
                 function.uses_rest = True
                 self._next()
-                return Rest(line)
+                return Vararg(line)
             case b"{":
                 return self._constructor()
             case b"function":

@@ -8,7 +8,7 @@ from balsadb.lua.runtime.values import Value
 class Local:
     """A local variable."""
 
-    __slots__ = ("captured", "counts", "function", "is_word", "name", "reassigned", "text")
+    __slots__ = ("captured", "counts", "function", "is_argument", "name", "reassigned", "text")
 
     def __init__(self, name: bytes, function: Function, text: str) -> None:
         self.name = name
@@ -22,7 +22,7 @@ class Local:
         """Whether the variable is assigned to after its declaration."""
         self.counts = False
         """Whether this is the control variable of a numeric `for` loop."""
-        self.is_word = False
+        self.is_argument = False
         """Whether the variable is initialized with an element of KEYS or ARGV."""
 
     @property
@@ -123,7 +123,7 @@ class Parenthesis(Node):
         self.inner = inner
 
 
-class Rest(Node):
+class Vararg(Node):
     """The vararg expression, `...`."""
 
     __slots__ = ()
@@ -206,7 +206,7 @@ class Assignment(Statement):
         self.values = values
 
 
-class Execution(Statement):
+class CallStatement(Statement):
     """A call whose results are not used."""
 
     __slots__ = ("call",)
@@ -251,7 +251,7 @@ class Loop(Statement):
         self.is_while = is_while
 
 
-class Count(Statement):
+class NumericFor(Statement):
     """`for i = a, b, c do ... end`."""
 
     __slots__ = ("body", "bounds", "name")
@@ -263,7 +263,7 @@ class Count(Statement):
         self.body = body
 
 
-class Iteration(Statement):
+class GenericFor(Statement):
     """`for a, b in ... do ... end`."""
 
     __slots__ = ("body", "names", "values")

@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.lua.runtime.numbers import COUNTED, number_at
 from balsadb.lua.runtime.run import Run
-from balsadb.lua.runtime.values import Again, Table, Value
+from balsadb.lua.runtime.values import NeedsSlowPath, Table, Value
 
 _BORDER_MAX: Final = 2**31
 """The search for a border stops at this index: a crafted table could make it double a thousand times."""
@@ -62,11 +62,11 @@ def array(values: list[Value] | tuple[Value, ...]) -> Table:
 
 
 def length(run: Run, value: Value) -> float:
-    """Return `#value` for a string or a table, where `__len` does not apply. Raises Again for other types."""
+    """Return `#value` for a string or a table, which ignore `__len`. Other types raise NeedsSlowPath."""
     if isinstance(value, bytes):
         return float(len(value))
     if not isinstance(value, dict):
-        raise Again
+        raise NeedsSlowPath
     size = len(value)
     # An `int` key finds the same element as the equal float, and a miss is faster.
     if not size or (value.get(number_at(size)) is not None and value.get(size + 1) is None):

@@ -6,14 +6,14 @@ from typing import Any, Final
 
 from balsadb.lua.runtime.failure import LuaError
 from balsadb.lua.runtime.limits import (
-    FREE_WORDS,
+    ARGUMENT_BYTES_A_STEP,
+    ARGUMENT_BYTES_MAX,
+    ARGUMENT_STEPS,
+    FREE_ARGUMENTS,
     ITEM_STEPS,
     SHORT_BYTES_MAX,
-    WORD_BYTES_A_STEP,
-    WORD_BYTES_MAX,
-    WORD_STEPS,
 )
-from balsadb.lua.runtime.numbers import number_word
+from balsadb.lua.runtime.numbers import number_argument
 from balsadb.lua.runtime.replies import error_table, from_reply
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, Value
@@ -23,23 +23,23 @@ _CALL_STEPS: Final = 40
 """The base cost of a command, in steps."""
 
 
-def words_of(values: list[Value]) -> list[bytes]:
+def arguments_of(values: list[Value]) -> list[bytes]:
     """Convert Lua values to command arguments in place, and return the list."""
     if not values:
         raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
     for place in range(len(values)):
         value = values[place]
         if not isinstance(value, bytes):
-            values[place] = _word_of_number(value)
-        elif len(value) > WORD_BYTES_MAX:
+            values[place] = _argument_of_number(value)
+        elif len(value) > ARGUMENT_BYTES_MAX:
             raise LuaError(error_table(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)"))
     return values
 
 
-def _word_of_number(value: Value) -> bytes:
+def _argument_of_number(value: Value) -> bytes:
     if not isinstance(value, float):
         raise LuaError(error_table(b"ERR Lua redis lib command arguments must be strings or integers"))
-    return number_word(value)
+    return number_argument(value)
 
 
 def _ask(run: Run, words: list[bytes]) -> Any:
@@ -50,8 +50,10 @@ def _ask(run: Run, words: list[bytes]) -> Any:
         reply = run.host.call(words)
         run.spend(ITEM_STEPS * run.host.looked())
         return reply
-    steps = sum(len(word) for word in words) // WORD_BYTES_A_STEP
-    run.spend(steps + WORD_STEPS * (len(words) - FREE_WORDS) if len(words) > FREE_WORDS else steps)
+    steps = sum(len(word) for word in words) // ARGUMENT_BYTES_A_STEP
+    run.spend(
+        steps + ARGUMENT_STEPS * (len(words) - FREE_ARGUMENTS) if len(words) > FREE_ARGUMENTS else steps
+    )
     reply = run.host.call(words)
     run.look(run.host.looked())
     return reply
@@ -60,13 +62,13 @@ def _ask(run: Run, words: list[bytes]) -> Any:
 def call(run: Run, values: list[Value]) -> Value:
     """Implement `redis.call`, which raises an error reply as a Lua error."""
     run.steps -= _CALL_STEPS
-    return _result(run, _ask(run, words_of(values)))
+    return _result(run, _ask(run, arguments_of(values)))
 
 
 def call_as_statement(run: Run, values: list[Value]) -> None:
     """Implement `redis.call` for a call whose result is discarded. It costs the same steps as `call`."""
     run.steps -= _CALL_STEPS
-    reply = _ask(run, words_of(values))
+    reply = _ask(run, arguments_of(values))
     if type(reply) is not int and not run.host.is_ok(reply):
         _result(run, reply)
 
@@ -88,7 +90,7 @@ def pcall(run: Run, values: list[Value]) -> Value:
     """Implement `redis.pcall`, which returns an error reply as a table."""
     run.spend(_CALL_STEPS)
     try:
-        words = words_of(values)
+        words = arguments_of(values)
     except LuaError as error:
         return error.value
     return from_reply(run, _ask(run, words))

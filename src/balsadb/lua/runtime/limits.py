@@ -20,11 +20,11 @@ SHORT_BYTES_MAX: Final = 64
 """Strings up to this length cost no steps beyond those of the operation that creates them."""
 REST_A_STEP: Final = 8
 """Passing on `...` costs one step per this many values."""
-WORD_STEPS: Final = 2
-FREE_WORDS: Final = 4
-WORD_BYTES_A_STEP: Final = 128
-"""A command costs WORD_STEPS per argument after the first FREE_WORDS, and a step per
-WORD_BYTES_A_STEP bytes.
+ARGUMENT_STEPS: Final = 2
+FREE_ARGUMENTS: Final = 4
+ARGUMENT_BYTES_A_STEP: Final = 128
+"""A command costs ARGUMENT_STEPS per argument after the first FREE_ARGUMENTS, and a step per
+ARGUMENT_BYTES_A_STEP bytes.
 """
 ITEM_STEPS: Final = 4
 """A run's commands may read one element per this many steps of its budget. Only a legacy run is
@@ -36,7 +36,7 @@ LIBRARY_CALL_DEPTH: Final = 10
 """Call depth counted for a call from a library function or to a metamethod. It allows 200 levels,
 as in Lua.
 """
-WORD_BYTES_MAX: Final = 8 * 1024 * 1024
+ARGUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """Maximum size of a command argument, the same as for clients."""
 REPLY_DEPTH_MAX: Final = 100
 """Maximum nesting depth of the tables that a script returns."""

@@ -11,7 +11,7 @@ import math
 from decimal import Context, Decimal
 from typing import Final
 
-from balsadb.lua.runtime.values import Again
+from balsadb.lua.runtime.values import NeedsSlowPath
 
 _DIGITS: Final = 40
 """Decimal working precision. A double has 17 digits, so the final rounding is almost never ambiguous."""
@@ -27,7 +27,7 @@ _WHOLE_MAX: Final = 64
 def power(base: float, exponent: float) -> float:
     """Return `base ^ exponent` as C's `pow` does."""
     if type(base) is not float or type(exponent) is not float:
-        raise Again
+        raise NeedsSlowPath
     if exponent == 2.0:
         return base * base
     if exponent == 0.5 and base > 0:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.lua.runtime.values import Again, Value
+from balsadb.lua.runtime.values import NeedsSlowPath, Value
 from balsadb.util.doubles import format_whole, parse_plain, shortest
 
 COUNTED: Final[tuple[Value, ...]] = tuple(map(float, range(1, 1025)))
@@ -28,13 +28,13 @@ def number_at(place: int) -> Value:
 def number_text(number: Value) -> bytes:
     """Format a number as Lua does, with up to 14 digits. Raises TypeError for any other type."""
     if not isinstance(number, float):
-        raise Again
+        raise NeedsSlowPath
     if 1.0 <= number < 1e14 and (text := format_whole(number)) is not None:
         return text
     return b"%.14g" % number if number == number else _NOT_A_NUMBER
 
 
-def number_word(number: float) -> bytes:
+def number_argument(number: float) -> bytes:
     """Format a number as a command argument."""
     whole = format_whole(number)
     return shortest(number) if whole is None else whole
@@ -70,10 +70,10 @@ def to_number(value: Value) -> float | None:
 
 
 def number_of(text: Value) -> float:
-    """Parse a numeric string on a fast path. Raises Again for anything else."""
+    """Parse a numeric string on a fast path. Raises NeedsSlowPath for anything else."""
     number = parse_number(text) if isinstance(text, bytes) else None
     if number is None:
-        raise Again
+        raise NeedsSlowPath
     return number
 
 
@@ -92,7 +92,7 @@ def to_long(number: float) -> int:
     return int(number) if -_LONG <= number < _LONG else -(1 << 63)
 
 
-def to_natural(number: float) -> int:
+def to_unsigned(number: float) -> int:
     """Cast a number to an unsigned 64-bit integer as C does."""
     if not number >= _LONG:
         return to_long(number) % (1 << 64)

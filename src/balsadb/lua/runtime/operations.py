@@ -21,10 +21,10 @@ from balsadb.lua.runtime.values import (
     FALSE,
     TABLES,
     TYPE_NAMES,
-    Again,
     FrozenTable,
     Function,
     GlobalTable,
+    NeedsSlowPath,
     Table,
     TableWithMetatable,
     Userdata,
@@ -93,7 +93,7 @@ _BYTES_A_STEP: Final = 256
 """Bytes compared per step."""
 
 
-def weigh(run: Run, value: Value) -> Value:
+def charge_string(run: Run, value: Value) -> Value:
     """Charge steps for comparing or looking up a value if it is a long string. Return the value."""
     if type(value) is bytes and len(value) > _LONG:
         run.steps -= len(value) // _BYTES_A_STEP
@@ -106,7 +106,7 @@ _LINK_STEPS: Final = 10
 
 def index(run: Run, value: Value, key: Value, name: Name = NAMELESS) -> Value:
     """Return `value[key]`."""
-    weigh(run, key)
+    charge_string(run, key)
     for _ in range(_CHAIN_MAX):
         run.steps -= _LINK_STEPS
         if type(value) in TABLES:
@@ -128,7 +128,7 @@ def index(run: Run, value: Value, key: Value, name: Name = NAMELESS) -> Value:
 
 def store(run: Run, target: Value, key: Value, value: Value, name: Name = NAMELESS) -> None:
     """Do `target[key] = value`."""
-    weigh(run, key)
+    charge_string(run, key)
     for _ in range(_CHAIN_MAX):
         run.steps -= _LINK_STEPS
         if isinstance(target, FrozenTable):
@@ -187,7 +187,7 @@ def divide(left: float, right: float) -> float:
 def modulo(left: float, right: float) -> float:
     """Return `left % right` as Lua 5.1 defines it: `left - floor(left / right) * right`."""
     if type(left) is not float or type(right) is not float:
-        raise Again
+        raise NeedsSlowPath
     quotient = divide(left, right)
     if math.isfinite(quotient):
         quotient //= 1.0

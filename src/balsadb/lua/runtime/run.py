@@ -11,7 +11,7 @@ from balsadb.lua.runtime.limits import BYTES_A_STEP, DEPTH_MAX, ITEM_STEPS, REPL
 from balsadb.lua.runtime.values import Function, Table, Value
 
 if TYPE_CHECKING:
-    from balsadb.lua.stdlib.base import Walk
+    from balsadb.lua.stdlib.base import Traversal
     from balsadb.lua.stdlib.coroutines import Coroutine
     from balsadb.lua.stdlib.json import Settings
     from balsadb.lua.stdlib.registration import Registered
@@ -20,7 +20,7 @@ FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
 """Python stack frames that a run may need: at most twelve per Lua call, plus a pattern match or a command."""
 
 
-class Notes:
+class LibraryState:
     """Per-run state of the library functions."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class Notes:
         """The serial numbers that `tostring` prints instead of addresses."""
         self.patterns: set[bytes] = set()
         """The patterns whose compilation has been charged in this run."""
-        self.walks: dict[Table, Walk] = {}
+        self.traversals: dict[Table, Traversal] = {}
         """The iteration state of each table that `next` is traversing."""
         self.json: Settings | None = None
 
@@ -66,7 +66,7 @@ class Run:
         """The running coroutine, or None in the main function."""
         self.registered: dict[bytes, Registered] | None = None
         """The functions registered so far while a library loads; None at other times."""
-        self._notes: Notes | None = None
+        self._notes: LibraryState | None = None
 
     def spend(self, steps: int) -> None:
         """Charge steps to the budget. Raises LimitExceeded when it is used up."""
@@ -112,10 +112,10 @@ class Run:
         raise runtime_error(b"stack overflow (more than %d calls inside one another)" % DEPTH_MAX)
 
     @property
-    def notes(self) -> Notes:
+    def notes(self) -> LibraryState:
         """The per-run state of the library functions, created lazily because most runs don't need it."""
         if self._notes is None:
-            self._notes = Notes()
+            self._notes = LibraryState()
         return self._notes
 
     @property

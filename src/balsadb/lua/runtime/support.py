@@ -12,29 +12,29 @@ from balsadb.lua.runtime.arrays import array, length, ordered_keys
 from balsadb.lua.runtime.failure import wrong_type
 from balsadb.lua.runtime.loops import counted
 from balsadb.lua.runtime.numbers import COUNTED, number_of, number_text
-from balsadb.lua.runtime.operations import is_true, modulo, put, raise_to, weigh
+from balsadb.lua.runtime.operations import charge_string, is_true, modulo, put, raise_to
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import (
     ABSENT,
     FALSE,
     TABLES,
     TRUE,
-    Again,
     Function,
+    NeedsSlowPath,
     Table,
     TableWithMetatable,
     Value,
     get,
 )
 
-_AGAIN_STEPS: Final = 40
+_SLOW_PATH_STEPS: Final = 40
 """Steps charged for falling back to the slow path: the Python exception takes about a microsecond."""
 
 
 def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
     """Evaluate an expression on the slow path, with Lua's full semantics."""
     expression, names = slow
-    run.spend(_AGAIN_STEPS)
+    run.spend(_SLOW_PATH_STEPS)
     return expression.value(run, dict(zip(names, variables, strict=True)))
 
 
@@ -53,7 +53,7 @@ def function_of(table: TableWithMetatable) -> Function:
     def call_table(run: Run, *arguments: Value) -> Value:
         handler = get(table.metatable, b"__call")
         if type(handler) is not FunctionType:
-            raise Again
+            raise NeedsSlowPath
         return handler(run, table, *arguments)
 
     return call_table
@@ -150,7 +150,7 @@ def invoke(run: Run, function: Value, *arguments: Value) -> Generator[Value, Val
 
 NAMESPACE: Final[dict[str, Any]] = {
     "__builtins__": {},
-    "AGAIN": Again,
+    "AGAIN": NeedsSlowPath,
     "FAILED": FAILED,
     "FALSE": FALSE,
     "NIL": None,
@@ -182,6 +182,6 @@ NAMESPACE: Final[dict[str, Any]] = {
     "test_again": test_again,
     "tuple": tuple,
     "type": type,
-    "weigh": weigh,
+    "charge_string": charge_string,
 }
 """All names that generated code can use, besides those that it defines itself."""

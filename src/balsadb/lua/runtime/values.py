@@ -41,7 +41,7 @@ class Absent:
 ABSENT: Final = Absent()
 
 
-class Again(TypeError):
+class NeedsSlowPath(TypeError):
     """Raised by a fast path that does not apply, so that the operation is repeated on the slow path."""
 
 
@@ -82,19 +82,19 @@ class TableWithMetatable(Table):
             index = get(self.metatable, b"__index")
             if type(index) is Table:
                 return index[key]
-            raise Again
+            raise NeedsSlowPath
         return value
 
     def __setitem__(self, key: Value, value: Value) -> None:
         if get(self, key) is None and get(self.metatable, b"__newindex") is not None:
-            raise Again
+            raise NeedsSlowPath
         dict.__setitem__(self, key, value)
 
     def __eq__(self, other: object) -> bool:
         if self is other:
             return True
         if type(other) is TableWithMetatable and get(self.metatable, b"__eq") is not None:
-            raise Again
+            raise NeedsSlowPath
         return False
 
     def __ne__(self, other: object) -> bool:
@@ -109,7 +109,7 @@ class FrozenTable(Table):
     __slots__ = ()
 
     def __setitem__(self, key: Value, value: Value) -> None:
-        raise Again
+        raise NeedsSlowPath
 
 
 class GlobalTable(FrozenTable):
@@ -118,7 +118,7 @@ class GlobalTable(FrozenTable):
     __slots__ = ()
 
     def __missing__(self, key: Value) -> Value:  # type: ignore[override]
-        raise Again
+        raise NeedsSlowPath
 
 
 class Userdata:

@@ -17,7 +17,7 @@ from balsadb.lua.runtime.failure import (
     where,
 )
 from balsadb.lua.runtime.numbers import COUNTED, number_text, parse_number, to_number, to_string
-from balsadb.lua.runtime.operations import call, first, is_true, metamethod, metatable_of, weigh
+from balsadb.lua.runtime.operations import call, charge_string, first, is_true, metamethod, metatable_of
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.support import environment, spread
 from balsadb.lua.runtime.values import (
@@ -109,13 +109,13 @@ def newproxy(run: Run, kind: Value = ABSENT, *_: Value) -> Value:
 
 def rawequal(run: Run, left: Value = ABSENT, right: Value = ABSENT, *_: Value) -> Value:
     left, right = arguments.given(1, left), arguments.given(2, right)
-    weigh(run, left)
+    charge_string(run, left)
     is_same = left == right if type(left) in (bytes, float) else left is right
     return TRUE if is_same else FALSE
 
 
 def rawget(run: Run, table: Value = ABSENT, key: Value = ABSENT, *_: Value) -> Value:
-    return get(arguments.table(1, table), weigh(run, arguments.given(2, key)))
+    return get(arguments.table(1, table), charge_string(run, arguments.given(2, key)))
 
 
 def rawset(run: Run, table: Value = ABSENT, key: Value = ABSENT, value: Value = ABSENT, *_: Value) -> Value:
@@ -141,13 +141,13 @@ def type_(run: Run, value: Value = ABSENT, *_: Value) -> Value:
 def next_(run: Run, value: Value = ABSENT, key: Value = None, *_: Value) -> Value:
     table = arguments.table(1, value)
     if key is None:
-        run.notes.walks.pop(table, None)
+        run.notes.traversals.pop(table, None)
         return _first_pair(run, table)
-    walk = run.notes.walks.get(table)
-    weigh(run, key)
+    walk = run.notes.traversals.get(table)
+    charge_string(run, key)
     if walk is None or walk.keys[walk.place] != key:
         run.spend(3 * len(table))
-        walk = run.notes.walks[table] = Walk(ordered_keys(table), key)
+        walk = run.notes.traversals[table] = Traversal(ordered_keys(table), key)
     keys, before = walk.keys, walk.place
     for place in range(before + 1, len(keys)):
         value = get(table, keys[place])
@@ -171,7 +171,7 @@ def _first_pair(run: Run, table: Table) -> Value:
     return None
 
 
-class Walk:
+class Traversal:
     """The state of a traversal with `next`: the table's keys in order, and the current position."""
 
     def __init__(self, keys: list[Value], key: Value) -> None:

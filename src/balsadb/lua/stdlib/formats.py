@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from balsadb.lua.runtime.failure import bad_argument, error
-from balsadb.lua.runtime.numbers import to_long, to_natural
+from balsadb.lua.runtime.numbers import to_long, to_unsigned
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, Value
 from balsadb.lua.stdlib import arguments
@@ -61,7 +61,7 @@ def _item(item: re.Match[bytes], position: int, value: Value) -> bytes:
         case b"d" | b"i":
             text = _decimal(to_long(arguments.number(position, value)), flags, precision, size)
         case b"o" | b"u" | b"x" | b"X":
-            text = _unsigned(to_natural(arguments.number(position, value)), kind, flags, precision, size)
+            text = _unsigned(to_unsigned(arguments.number(position, value)), kind, flags, precision, size)
         case b"e" | b"E" | b"f" | b"g" | b"G":
             text = _fraction(arguments.number(position, value), kind, flags, precision, size)
         case b"c":

@@ -29,7 +29,7 @@ from balsadb.lua.stdlib import arguments
 _INT_MAX: Final = 2**31 - 1
 _VALUE_STEPS: Final = 40
 """Steps charged for each encoded value."""
-_WORD_STEPS: Final = 40
+_TOKEN_STEPS: Final = 40
 """Steps charged for each decoded token or escape sequence."""
 _ESCAPE_STEPS: Final = 10
 
@@ -183,7 +183,7 @@ _NUMBER: Final = re.compile(
 )
 _STRICT: Final = re.compile(rb"-?(?!0[xX0-9])[0-9]")
 _INVALID: Final = re.compile(rb"[+]|-?(?:0[xX0-9]|inf|nan)", re.IGNORECASE)
-_WORDS: Final = ((b"true", "T_BOOLEAN", TRUE), (b"false", "T_BOOLEAN", FALSE), (b"null", "T_NULL", NULL))
+_LITERALS: Final = ((b"true", "T_BOOLEAN", TRUE), (b"false", "T_BOOLEAN", FALSE), (b"null", "T_NULL", NULL))
 _PLAIN: Final = re.compile(rb'[^"\\\0]*')
 _BACK: Final = dict(zip(b'"\\/btnfr', (b'"', b"\\", b"/", b"\b", b"\t", b"\n", b"\f", b"\r"), strict=True))
 _UNICODE: Final = re.compile(rb"\\u([0-9a-fA-F]{4})")
@@ -201,7 +201,7 @@ class _Decoder:
 
     def next(self) -> _Token:
         """Return the next token."""
-        self.run.spend(_WORD_STEPS)
+        self.run.spend(_TOKEN_STEPS)
         text = self.text
         space = _SPACE.match(text, self.place)
         assert space is not None
@@ -217,7 +217,7 @@ class _Decoder:
             if self.settings.decodes_invalid is FALSE and _STRICT.match(text, place) is None:
                 return _Token("invalid number", place)
             return self.number(place)
-        for word, kind, value in _WORDS:
+        for word, kind, value in _LITERALS:
             if text.startswith(word, place):
                 self.place += len(word)
                 return _Token(kind, place, value)
@@ -259,7 +259,7 @@ class _Decoder:
                 self.place += 2
             else:
                 return _Token("invalid escape code", self.place)
-            self.run.spend(_WORD_STEPS)
+            self.run.spend(_TOKEN_STEPS)
 
     def character(self) -> bytes | None:
         """Decode a `\\uXXXX` escape or a surrogate pair to UTF-8. Return None if it is invalid."""

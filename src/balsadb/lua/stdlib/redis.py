@@ -85,7 +85,7 @@ def set_repl(run: Run, *values: Value) -> Value:
 
 
 def acl_check_cmd(run: Run, *values: Value) -> Value:
-    allowed = run.host.may(commands.words_of(list(values)))
+    allowed = run.host.may(commands.arguments_of(list(values)))
     if allowed is None:
         raise LuaError(error_table(b"ERR Invalid command passed to redis.acl_check_cmd()"))
     return TRUE if allowed else FALSE

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from balsadb.lua.runtime.failure import bad_argument, error
-from balsadb.lua.runtime.numbers import to_long, to_natural
+from balsadb.lua.runtime.numbers import to_long, to_unsigned
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, Value
 from balsadb.lua.stdlib import arguments
@@ -82,7 +82,7 @@ class _Format:
 
 def _integer(number: float, size: int, order: str) -> bytes:
     """Encode a number as an integer of `size` bytes, truncated or zero-extended from 64 bits."""
-    data = to_natural(number).to_bytes(8, "little")[:size].ljust(size, b"\0")
+    data = to_unsigned(number).to_bytes(8, "little")[:size].ljust(size, b"\0")
     return data if order == "<" else data[::-1]
 
 
