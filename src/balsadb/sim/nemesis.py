@@ -57,7 +57,7 @@ class Nemesis:
         plan = self._world.plan
         for rate, strike in (
             (plan.partitions, self._partition),
-            (plan.coups, self._coup),
+            (plan.coups, self._isolate_leader),
             (plan.resets, self._reset),
             (plan.clogs, self._clog),
             (plan.crashes, self._crash),
@@ -130,7 +130,7 @@ class Nemesis:
             case _:
                 return [rng.choice(pairs)] if pairs else []
 
-    def _coup(self) -> None:
+    def _isolate_leader(self) -> None:
         """Isolate the leader until the others have had time to elect another one."""
         leaders = self._world.leaders
         if not leaders:
@@ -197,9 +197,11 @@ class Nemesis:
         if server.replica is None:
             server.start()
             if not self._stopped and self._rng.random() < self._world.plan.relapses:
-                self._later(self._rng.choice(RELAPSE_US_MAX), self._relapse, server, server.starts)
+                self._later(
+                    self._rng.choice(RELAPSE_US_MAX), self._lose_power_after_start, server, server.starts
+                )
 
-    def _relapse(self, server: Server, start: int) -> None:
+    def _lose_power_after_start(self, server: Server, start: int) -> None:
         """Cut the power just after a restart: the new process may rely on writes that the old one never
         synced.
         """
@@ -209,9 +211,9 @@ class Nemesis:
     def _full_disk(self) -> None:
         server = self._rng.choice(self._servers())
         server.disk.full = True
-        self._later(FULL_US_MAX, self._make_room, server)
+        self._later(FULL_US_MAX, self._free_disk, server)
 
-    def _make_room(self, server: Server) -> None:
+    def _free_disk(self, server: Server) -> None:
         server.disk.full = False
 
     def _bit_flip(self) -> None:

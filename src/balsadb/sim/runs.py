@@ -118,16 +118,16 @@ def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> 
     deadline = None if seconds is None else time.monotonic() + seconds
     # Fresh interpreters: nothing that this process has loaded or seeded can leak into a run.
     with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as pool:
-        flying: set[Future[list[Outcome]]] = set()
+        in_flight: set[Future[list[Outcome]]] = set()
         while True:
-            while len(flying) < 2 * jobs and (deadline is None or time.monotonic() < deadline):
+            while len(in_flight) < 2 * jobs and (deadline is None or time.monotonic() < deadline):
                 batch = list(itertools.islice(seeds, SEEDS_PER_JOB))
                 if not batch:
                     break
-                flying.add(pool.submit(_run_seeds, batch))
-            if not flying:
+                in_flight.add(pool.submit(_run_seeds, batch))
+            if not in_flight:
                 return
-            done, flying = wait(flying, return_when=FIRST_COMPLETED)
+            done, in_flight = wait(in_flight, return_when=FIRST_COMPLETED)
             for future in done:
                 yield from future.result()
 

@@ -38,7 +38,7 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.witness import AppliedOrder
-from balsadb.sim.env.connections import Connections, Door, Host
+from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
 from balsadb.sim.env.log_disk import SimulatedLogDisk
 from balsadb.sim.env.loop import ProcessLoop
@@ -388,8 +388,8 @@ class Server:
             self.disk.interrupt_after(self._rng.randrange(FILE_OPERATIONS_MAX))
             with contextlib.suppress(LocalFault, Interrupted):
                 job()
-        if self._log_disk is not None and (flying := self._log_disk.flying) is not None:
-            self._world.log_checker.in_doubt(self.id, flying.first_index)
+        if self._log_disk is not None and (in_flight := self._log_disk.in_flight) is not None:
+            self._world.log_checker.in_doubt(self.id, in_flight.first_index)
 
     def _stopped(self, cause: BaseException | None) -> None:
         """Handle a process that has exited on a local fault, or was killed during a file operation."""
@@ -531,7 +531,9 @@ class Server:
 
     def accept(self) -> tuple[Host, asyncio.Protocol] | None:
         """Accept a snapshot connection: return its host and protocol, or None if the process is down."""
-        return None if self._receiver is None else (self._loop, Door(self._receiver, self._acknowledges))
+        return (
+            None if self._receiver is None else (self._loop, SnapshotPort(self._receiver, self._acknowledges))
+        )
 
     def accept_client(self) -> tuple[Host, asyncio.Protocol] | None:
         """Accept a Clerk's connection: return its host and protocol, or None if the server is not serving."""

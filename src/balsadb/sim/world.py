@@ -49,7 +49,7 @@ from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.prober import Prober
 from balsadb.sim.workloads.sessions import SessionClient
 from balsadb.sim.workloads.types import TypesClient
-from balsadb.sim.workloads.users import Guest
+from balsadb.sim.workloads.users import AclClient
 from balsadb.sim.workloads.visitor import Visitor
 
 SAFETY_US = 6_000_000
@@ -101,7 +101,7 @@ class World:
         self._rewrites = rng.random() < 0.5
         keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
         self._keys = keys
-        self.clients: list[Client | SessionClient | Guest | ClerkClient | Visitor] = []
+        self.clients: list[Client | SessionClient | AclClient | ClerkClient | Visitor] = []
         self.feeds: Feeds | None = None
         if self.plan.bulk:
             self._rng = self._fork(rng)
@@ -135,7 +135,7 @@ class World:
         for number in range(len(clients) + 1, len(clients) + rng.choice((0, 0, 1, 2, 4)) + 1):
             clients.append(SessionClient(self, number, self._fork(rng), keys, self._rewrites))
         if self.plan.users:
-            clients.append(Guest(self, len(clients) + 1, random.Random(f"guest of {seed}")))
+            clients.append(AclClient(self, len(clients) + 1, random.Random(f"guest of {seed}")))
         self._add_types_clients()
         for number in range(len(clients) + 1, len(clients) + 1 + CLERKS * self.plan.clerks):
             rng = random.Random(f"clerks of {seed} {number}")

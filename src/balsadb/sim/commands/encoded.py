@@ -15,7 +15,7 @@ from balsadb.kv.types.hyperloglog import REGISTERS
 _EDGE_BYTES: Final = b"\x00\x01\x3f\x40\x7f\x80\x81\xc0\xc3\xf0\xfe\xff"
 
 
-def damaged(data: bytes, rng: random.Random) -> bytes:
+def corrupt(data: bytes, rng: random.Random) -> bytes:
     """Return a string in which some bytes are changed, added or missing."""
     changed = bytearray(data)
     for _ in range(rng.choice((1, 1, 2, 4))):
@@ -43,12 +43,12 @@ def draw_hyperloglog(rng: random.Random) -> bytes:
         runs = bytes([rng.randrange(0x80, 0x100) for _ in range(rng.choice((0, 3, 200)))])
         zeros = REGISTERS - sum(1 + run % 4 for run in runs)
         value = b"HYLL\x01\x00\x00\x00" + count + runs + (0x4000 + zeros - 1).to_bytes(2, "big")
-    return damaged(value, rng) if rng.random() < 0.3 else value
+    return corrupt(value, rng) if rng.random() < 0.3 else value
 
 
-def damaged_payload(payload: bytes, rng: random.Random) -> bytes:
+def corrupt_payload(payload: bytes, rng: random.Random) -> bytes:
     """Return a corrupted DUMP payload with a valid checksum."""
-    return seal(damaged(unseal(payload), rng), VERSION_WITH_DEADLINES)
+    return seal(corrupt(unseal(payload), rng), VERSION_WITH_DEADLINES)
 
 
 @cache

@@ -19,7 +19,7 @@ from balsadb.kv.protocol.errors import SESSION_EXPIRED, WRONG_TYPE
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.sim.commands import scripts
-from balsadb.sim.commands.encoded import damaged, damaged_payload
+from balsadb.sim.commands.encoded import corrupt, corrupt_payload
 from balsadb.sim.commands.syntax import draw_words, is_placeholder
 from balsadb.sim.commands.values import EDGES, Values
 
@@ -173,14 +173,14 @@ class CommandGenerator:
         match name:
             case "script" | "function-code":
                 text = rng.choice(scripts.AROUND if name == "script" else scripts.LIBRARIES)
-                return damaged(text, rng) if rng.random() < 0.2 else text
+                return corrupt(text, rng) if rng.random() < 0.2 else text
             case "sha1":
                 return hashlib.sha1(rng.choice(scripts.AROUND)).hexdigest().encode()
             case "function" | "library-name":
                 return rng.choice(scripts.FUNCTIONS)
             case "serialized-libraries" if self._libraries:
                 payload = rng.choice(self._libraries)
-                return damaged_payload(payload, rng) if rng.random() < 0.5 else payload
+                return corrupt_payload(payload, rng) if rng.random() < 0.5 else payload
             case "index" if command.group == b"raft":
                 return self._digest_index
             case "id" if command.group == b"sessions" and self._sessions:

@@ -9,7 +9,7 @@ import random
 from collections import deque
 from typing import Final
 
-from balsadb.sim.commands.encoded import damaged, damaged_payload, draw_hyperloglog, first_payloads
+from balsadb.sim.commands.encoded import corrupt, corrupt_payload, draw_hyperloglog, first_payloads
 
 EDGES: Final = (
     *(
@@ -91,7 +91,7 @@ class Values:
         if rng.random() * width >= self._edges:
             return self._fitting(name, group, keywords, width)
         return (
-            rng.choice(EDGES) if rng.random() < 0.8 else damaged(self._fitting(name, group, keywords, 1), rng)
+            rng.choice(EDGES) if rng.random() < 0.8 else corrupt(self._fitting(name, group, keywords, 1), rng)
         )
 
     def _fitting(self, name: str, group: bytes, keywords: bytes, width: int) -> bytes:
@@ -107,7 +107,7 @@ class Values:
             return b"%d" % (at_ms // 1_000 if name == "unix-seconds" else at_ms)
         if name == "serialized-value":
             payload = rng.choice(self._payloads)
-            return damaged_payload(payload, rng) if rng.random() < 0.6 else payload
+            return corrupt_payload(payload, rng) if rng.random() < 0.6 else payload
         if name == "value" and group == b"bitmap":
             return rng.choice((b"0", b"1", b"1", b"200"))
         if name == "value" and group == b"string" and rng.random() < 0.2:

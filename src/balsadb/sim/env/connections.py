@@ -20,7 +20,7 @@ from balsadb.sim.views import WorldView
 from balsadb.wire.frame import FrameDecoder
 from balsadb.wire.transfer import Installed, Transfer
 
-AGAIN_US = 200_000
+RETRANSMIT_US = 200_000
 """The retransmission timeout."""
 DIAL_SECONDS = 1.0
 """The initial retransmission timeout while connecting. It doubles on each attempt."""
@@ -136,7 +136,7 @@ class End(asyncio.Transport):
         if not (self._unsent or self._closing):
             return
         if not (other._reading and self._connections.network.passes(self.node, other.node)):
-            self._carry_later(AGAIN_US)
+            self._carry_later(RETRANSMIT_US)
             return
         if other._lost:
             self.reset()
@@ -248,7 +248,7 @@ class _WatchedInbox(Inbox):
         super()._answer(frame)
 
 
-class Door(asyncio.Protocol):
+class SnapshotPort(asyncio.Protocol):
     """Passes an incoming snapshot transfer to the snapshot receiver, as `server.peers.connections` does."""
 
     def __init__(self, receiver: SnapshotReceiver, acknowledges: Callable[[Index], None]) -> None:

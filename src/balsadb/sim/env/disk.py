@@ -88,7 +88,7 @@ class Disk:
         """Directory changes that are not synced yet, oldest first. A rename is one change of two paths."""
         self._directories: set[str] = set()
         self._locked: set[str] = set()
-        self._fuse: int | None = None
+        self._operations_left: int | None = None
         self._open: list[DiskFile] = []
         """The open files, indexed by descriptor."""
 
@@ -96,13 +96,13 @@ class Disk:
 
     def interrupt_after(self, operations: int | None) -> None:
         """Kill the process after `operations` more changes or syncs. None cancels that."""
-        self._fuse = operations
+        self._operations_left = operations
 
     def process_ended(self) -> None:
         """Free what the kernel frees when a process ends. What was written stays readable."""
         self._locked.clear()
         self._open.clear()
-        self._fuse = None
+        self._operations_left = None
 
     def power_loss(self) -> None:
         """Lose a random part of what was not synced."""
@@ -209,10 +209,10 @@ class Disk:
             self.note(f"{what} {path}")
         if self.before is not None:
             self.before(what, path)
-        if self._fuse is not None:
-            if self._fuse == 0:
+        if self._operations_left is not None:
+            if self._operations_left == 0:
                 raise Interrupted
-            self._fuse -= 1
+            self._operations_left -= 1
         if grows and self.full:
             raise StorageError(f"{path}: could not {what}: No space left on device")
         if self.failing and self._rng.random() < self.failing:

@@ -25,7 +25,7 @@ class SimulatedLogDisk:
         self._wal = wal
         self._loop = loop
         self._done = done
-        self.flying: WalWrite | None = None
+        self.in_flight: WalWrite | None = None
         """The write in flight, if any."""
 
     def start(self) -> None:
@@ -33,8 +33,8 @@ class SimulatedLogDisk:
 
     def submit(self, write: WalWrite) -> None:
         """Start a write on a simulated thread."""
-        assert self.flying is None, "a write is under way"
-        self.flying = write
+        assert self.in_flight is None, "a write is under way"
+        self.in_flight = write
         self._loop.begin(self._sync_us(write), partial(self._wal.execute, write), self._ended)
 
     def let_begin(self) -> None:
@@ -49,6 +49,6 @@ class SimulatedLogDisk:
                 raise error
         except Exception as error:
             stop_process(str(error))  # rule W4: a failure is final for this process
-        write, self.flying = self.flying, None
+        write, self.in_flight = self.in_flight, None
         assert write is not None
         self._done(write)

@@ -85,7 +85,7 @@ class SimulatedState:
         self._current = FIRST
         self._written = written
         self._replaced = replaced
-        self._under_way: tuple[MemoryBackend, MemoryBatch] | None = None
+        self._in_progress: tuple[MemoryBackend, MemoryBatch] | None = None
         """The checkpoint being written, which a crash may or may not preserve."""
 
     @property
@@ -103,9 +103,9 @@ class SimulatedState:
     def write(self, base: MemoryBackend, batch: MemoryBatch) -> None:
         """Write a checkpoint, durably."""
         self.disk.step("write", "state", grows=True)
-        self._under_way = base, batch
+        self._in_progress = base, batch
         self.disk.step("sync", "state")
-        self._under_way = None
+        self._in_progress = None
         base.write(batch)
         if base is self.base:
             self._written(decode_bookkeeping(batch.data).index)
@@ -145,7 +145,7 @@ class SimulatedState:
 
     def process_ended(self) -> None:
         """Decide at random whether the interrupted checkpoint reached the disk."""
-        checkpoint, self._under_way = self._under_way, None
+        checkpoint, self._in_progress = self._in_progress, None
         if checkpoint is not None and self.rng.random() < 0.5:
             base, batch = checkpoint
             base.write(batch)

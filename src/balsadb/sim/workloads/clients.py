@@ -52,7 +52,7 @@ class Client:
         self._server: NodeId = 0
         self._boot = 0
         self._order = ConnectionOrder(self)
-        self._flying: list[tuple[Request, _Call]] = []
+        self._in_flight: list[tuple[Request, _Call]] = []
         self._serial = 0
         self._checker = OrderChecker(only_appends=not rewrites)
 
@@ -63,7 +63,7 @@ class Client:
     # ---------------------------------------------------------------- operations
 
     def _next(self) -> None:
-        if self._flying or self.stopped:
+        if self._in_flight or self.stopped:
             return
         if not self._connect():
             self.begin()
@@ -129,7 +129,7 @@ class Client:
             request = Request(self._order, RequestKind.READ, commands, [], len(commands), size)
         for action, key, argument in operations:
             self._checker.sent(action, key, argument)
-        self._flying.append((request, _Call(operations, self._now())))
+        self._in_flight.append((request, _Call(operations, self._now())))
         replica.submit(request)
         self._world.servers[self._server].wake()
 
@@ -139,30 +139,30 @@ class Client:
     @property
     def waiting(self) -> bool:
         """Whether an operation is in flight."""
-        return bool(self._flying)
+        return bool(self._in_flight)
 
     # ------------------------------------------------------------------ answers
 
     def answered(self, request: Request) -> None:
         """Process completed requests in the order sent, as a connection delivers their replies."""
-        while self._flying and self._flying[0][0].replies is not None:
-            first, call = self._flying.pop(0)
+        while self._in_flight and self._in_flight[0][0].replies is not None:
+            first, call = self._in_flight.pop(0)
             assert first.replies is not None
             for (action, key, argument), reply in zip(call.operations, first.replies, strict=True):
                 self._note(action, key, argument, reply, call.called)
                 self._checker.answered(action, key, argument, reply)
-            if not self._flying:
+            if not self._in_flight:
                 self.begin()
 
     def disconnected(self, server: NodeId) -> None:
         """Record the operations in flight at a dead server as having an unknown outcome."""
         if self._server != server:
             return
-        for _, call in self._flying:
+        for _, call in self._in_flight:
             for action, key, argument in call.operations:
                 self._open(action, key, argument, call.called)
-        if self._flying:
-            self._flying.clear()
+        if self._in_flight:
+            self._in_flight.clear()
             self.begin()
         self._server = 0
 
@@ -195,10 +195,10 @@ class Client:
 
     def finish(self) -> None:
         """At the end of a run, record the writes still in flight as having an unknown outcome."""
-        for _, call in self._flying:
+        for _, call in self._in_flight:
             for action, key, argument in call.operations:
                 self._open(action, key, argument, call.called)
-        self._flying.clear()
+        self._in_flight.clear()
 
 
 _COMMANDS = {

@@ -131,7 +131,7 @@ class TypesClient(Visitor):
         answers = 1
         if dice > 0.8:  # a transaction; some have a stale WATCH
             some = [self._write() for _ in range(rng.choice((1, 5, 40)))]
-            some = [command for command in some if not self._is_lonely(command)]
+            some = [command for command in some if not self._is_no_multi(command)]
             watched = [b"k", b"7:0"] if rng.random() < 0.3 else []
             commands = [[EXEC, b"%d" % len(some), *watched], *some]
         request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), answers, 0)
@@ -142,7 +142,7 @@ class TypesClient(Visitor):
     def _write(self) -> Command:
         return self._words(self._rng.choice(SWEEPING if self._rng.random() < SWEEPS else WRITES))
 
-    def _is_lonely(self, command: Command) -> bool:
+    def _is_no_multi(self, command: Command) -> bool:
         found = lookup(command[0])
         return found is None or b"no_multi" in found.flags
 

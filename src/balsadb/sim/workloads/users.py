@@ -43,7 +43,7 @@ class Stage(Enum):
     GONE = 5
 
 
-class Guest:
+class AclClient:
     """The user and the operator."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:

@@ -20,9 +20,9 @@ class Sleeper(Visitor):
         self.woken |= server.replica.unblock(self.request)
         server.wake()
 
-    def wish(self, element: bytes) -> Command | None:
+    def unblocking_write(self, element: bytes) -> Command | None:
         """Return a write that unblocks this client, or None if it will be served or time out anyway."""
         raise NotImplementedError
 
-    def withhold(self) -> None:
-        """Record that the write returned by `wish` may not have been executed."""
+    def write_in_doubt(self) -> None:
+        """Record that the write returned by `unblocking_write` may not have been executed."""

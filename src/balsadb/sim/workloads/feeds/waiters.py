@@ -134,7 +134,7 @@ class Waiter(Sleeper):
         """Record that the lost command may have taken an element."""
         self._deliveries.lost(self._origin)
 
-    def wish(self, element: bytes) -> Command | None:
+    def unblocking_write(self, element: bytes) -> Command | None:
         """Return a write that unblocks this client, or None if it will be served or time out anyway."""
         if self._timeout_ms:
             return None
@@ -154,7 +154,7 @@ class Waiter(Sleeper):
             return self._offered != b"" and self._offered not in self._deliveries.book.taken
         return self._world.reference.records(DATABASE, [key]) != [None]
 
-    def withhold(self) -> None:
+    def write_in_doubt(self) -> None:
         """Record that the element written for this client may not have arrived."""
         self._offered = b""
 

@@ -90,7 +90,7 @@ class Watcher(Sleeper):
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
             if found := _COMPACTED.fullmatch(reply.text):
-                self._begin_anew(int(found[1]))
+                self._start_over(int(found[1]))
             elif not reply.text.startswith(DEFINITE):
                 raise self._violation(f"is answered {reply.text!r}")
             return
@@ -132,7 +132,7 @@ class Watcher(Sleeper):
     def _known(self, index: Index) -> Contents:
         return {key: held for key, held in self._book.at(index).items() if key.startswith(self._prefix)}
 
-    def _begin_anew(self, oldest: Index) -> None:
+    def _start_over(self, oldest: Index) -> None:
         """Check a COMPACTED error. Then resume at `oldest`, or just before it to test that this is
         rejected.
         """
@@ -153,7 +153,7 @@ class Watcher(Sleeper):
         told = f"what follows {self._prefix!r} from revision {self._revision} on at server {self.server}"
         return SafetyViolation("feeds", f"{told} {what}", servers=(self.server,))
 
-    def wish(self, element: bytes) -> Command | None:
+    def unblocking_write(self, element: bytes) -> Command | None:
         """Return a write that unblocks this client, or None if a change is already waiting for it."""
         now_ms = self._world.scheduler.now_ms
         if self._revision is None or self._contents == self._known(self._book.newest_change):

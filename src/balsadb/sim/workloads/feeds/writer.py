@@ -154,7 +154,7 @@ class Writer(Visitor):
             self._rng.choice(self._others).wake()
         reply = request.replies[-1]
         if isinstance(reply, ErrorReply | NullArray):
-            self._withhold()
+            self._write_in_doubt()
             if not (isinstance(reply, ErrorReply) and reply.text.startswith(b"UNKNOWN")):
                 self._undone += self._elements
                 self.finish()
@@ -167,11 +167,11 @@ class Writer(Visitor):
 
     def lost(self, request: Request) -> None:
         """Record that the lost request may not have been executed."""
-        self._withhold()
+        self._write_in_doubt()
 
-    def _withhold(self) -> None:
+    def _write_in_doubt(self) -> None:
         if self._served is not None:
-            self._served.withhold()
+            self._served.write_in_doubt()
 
     def finish(self) -> None:
         """Check that no element of a failed request has become visible."""
@@ -185,7 +185,7 @@ class Writer(Visitor):
         servers = self.reachable()
         for client in waiting if servers else ():
             self._elements = []
-            if (command := client.wish(self._element())) is not None:
+            if (command := client.unblocking_write(self._element())) is not None:
                 self._served = client
                 self.submit(self._rng.choice(servers), self._request([command]))
                 return
