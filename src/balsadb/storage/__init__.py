@@ -1,6 +1,6 @@
 """What a node keeps on disk: its identity in `META`, the write-ahead log of its Raft peer, and a state.
 
-    backup/     backup files, their places, and restore
+    backup/     backup files, their destinations, and restore
     repair/     offline inspection, and recovery from a lost majority
     directory/  the lock, `META`, and opening log and state together
     state/      the state in RocksDB, and snapshots

@@ -4,8 +4,8 @@
     META           identity; replaced by a temporary file, sync, rename, directory sync
     group-0/wal/   the write-ahead log
 
-A new identity is drawn only where no data is: a log without its `META`, or a `META` that has taken part in a
-cluster without its log, is a node that has lost its memory, and it must not vote again (rule W5).
+A new identity is generated only for an empty directory. A log without its `META`, or a `META` of a cluster
+member without its log, means that the node has lost data, and it must not vote again (rule W5).
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ def draw_store_id() -> bytes:
 
 
 OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", "lost+found"})
-"""Names that a data directory may have; the last one is the root of a file system of its own."""
+"""The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
-"""Where `storage.backup.restore` works until all is there."""
+"""The working directory of `storage.backup.restore` until the restore is complete."""
 
 
 def check_name(path: str) -> None:
@@ -50,7 +50,7 @@ def check_name(path: str) -> None:
 
 
 def check_ours(path: str, files: Files) -> None:
-    """Refuse to take a directory with something else in it for a data directory. Raises UsageError."""
+    """Refuse to initialize a directory that contains unrelated files. Raises UsageError."""
     others = sorted(set(files.list(path)) - OURS)
     if others and not files.exists(f"{path}/META"):
         if RESTORING in others:
@@ -61,15 +61,15 @@ def check_ours(path: str, files: Files) -> None:
 
 
 def check_rights(path: str) -> str | None:
-    """Return a sentence when any user of this machine can change or read what is in a data directory.
+    """Return a warning if every local user can read or write the data directory.
 
-    No more than a warning: a container often gets its volume so, and has no other users.
+    This is not an error, because container volumes often have such permissions and no other users.
     """
     with contextlib.suppress(OSError):
         mode = os.stat(path).st_mode
         if mode & stat.S_IWOTH:
             done = "change"
-        elif mode & os.stat(f"{path}/group-0").st_mode & stat.S_IXOTH:  # a copy, perhaps; ours is closed
+        elif mode & os.stat(f"{path}/group-0").st_mode & stat.S_IXOTH:  # ours is 0700, but a copy may not be
             done = "read"
         else:
             return None
@@ -84,14 +84,14 @@ class DataDirectory:
     """An open data directory. Used on one thread only."""
 
     def __init__(self, path: str, files: Files, lock: Lock) -> None:
-        """Stand for a directory that is locked; `open` reads what is in it."""
+        """Wrap a locked directory; `open` reads its contents."""
         self.path = path
         self.group_path = f"{path}/group-0"
-        """Everything of the one Raft group."""
+        """The directory of the only Raft group."""
         self.wal_path = f"{self.group_path}/wal"
         self.state_path = f"{self.group_path}/state"
         self.meta: Meta
-        """As on disk."""
+        """The contents of `META` on disk."""
         self._files = files
         self._lock: Lock | None = lock
 
@@ -105,7 +105,7 @@ class DataDirectory:
         *,
         new_store_id: Callable[[], bytes] = draw_store_id,
     ) -> DataDirectory:
-        """Claim the directory for this process and raise the boot counter, durably (rule P2).
+        """Lock the directory, and durably increment the boot counter (rule P2).
 
         Raises UsageError when another process has it or when it is another node's or cluster's, DataError
         when it can't be trusted, StorageError when a file operation fails.
@@ -137,13 +137,13 @@ class DataDirectory:
         self.meta = meta
 
     def close(self) -> None:
-        """Give the directory up."""
+        """Release the directory's lock."""
         if self._lock is not None:
             self._lock.close()
             self._lock = None
 
     def _read(self, node_id: NodeId, cluster_text: str) -> Meta | None:
-        """Return what `META` says and check that it fits; None when this is a new directory."""
+        """Read `META` and check it against the settings; None for a new directory."""
         path = f"{self.path}/META"
         has_log = any(map(segments.is_segment, self._files.list(self.wal_path)))
         if not self._files.exists(path):

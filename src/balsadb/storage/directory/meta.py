@@ -35,13 +35,13 @@ class Meta(msgspec.Struct, frozen=True):
 
     node_id: NodeId
     store_id: bytes
-    """Random; tells this data directory from any other that ever was under the same node id (rule W5)."""
+    """Random id that distinguishes this data directory from any other with the same node id (rule W5)."""
     cluster_text: str
     """The initial members as `--cluster` said at the first start; empty when the node joined later."""
     cluster_id: bytes = b""
-    """As the log has brought it; empty until then."""
+    """The cluster id, once it has been learned from the log; empty until then."""
     boot: int = 0
-    """Starts of this node; raised and synced before anything is proposed (rule P2)."""
+    """Boot counter; incremented and synced at each start, before anything is proposed (rule P2)."""
     admitted: bool = False
     """All other initial members have said that they never met another directory under this id (rule W5)."""
     met: dict[NodeId, bytes] = {}
@@ -56,7 +56,7 @@ class Meta(msgspec.Struct, frozen=True):
 
     @property
     def unknown(self) -> bool:
-        """Tell whether this node was to join a cluster and never met a node of it: it may get another id."""
+        """Tell whether this joining node has never met a member, so that its id may still be changed."""
         return self.joined and not (self.met or self.admitted)
 
 
@@ -70,7 +70,7 @@ def encode_meta(meta: Meta) -> bytes:
 
 
 def decode_meta(path: str, data: bytes) -> Meta:
-    """Read the content of the file at `path`. Raises DataError on any doubt."""
+    """Read the content of the file at `path`. Raises DataError if it is not valid."""
     if len(data) >= _VERSION.size:
         magic, version = _VERSION.unpack_from(data)
         if magic == MAGIC and version > FORMAT_VERSION:

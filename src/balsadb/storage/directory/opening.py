@@ -1,13 +1,13 @@
-"""Putting log and state together at a start (rules C4, W3).
+"""Reconciles the log with the state store at startup (rules C4, W3).
 
-The state is as of some entry and the log continues it. What else may be found:
+The state store is as of some entry, and normally the log continues from there. The cases:
 
     log begins ...              state is ...                    then
     at 1                        empty                           everything is applied from the log
     later                       lost, or older than that        the node fetches another one (rule W5)
     at or before its end        within the log, same term       applied from there on
-    anywhere                    installed, log not begun anew   the whole log is dropped: it was replaced
-    at or before its end        past the log, or another term   damage: the log has lost what it had synced
+    anywhere                    installed, log not yet reset    the whole log is dropped: it was replaced
+    at or before its end        past the log, or another term   corruption: the log has lost synced entries
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def open_log(
     state: StateMetadata | None,
     installed: Index,
 ) -> tuple[Wal, Recovered]:
-    """Open the log that continues `state`, which was received at index `installed` (0: it was not).
+    """Open the log that continues `state`; `installed` is its index if it came as a snapshot, else 0.
 
     Raises DataError when they don't fit together, or when the log can't be trusted.
     """
@@ -50,14 +50,14 @@ class Restart(Protocol):
     """The part of a log that `fit` may need."""
 
     def restart(self, index: Index, term: Term) -> Recovered:
-        """Drop the whole log; it begins behind an installed state."""
+        """Drop the whole log, and restart it after an installed snapshot."""
         ...
 
 
 def fit(
     wal: Restart, recovered: Recovered, directory: str, state: StateMetadata | None, installed: Index
 ) -> Recovered:
-    """Decide by the table above what a start begins with. Raises DataError for damage."""
+    """Apply the table in the module's docstring to the recovered log. Raises DataError on corruption."""
     index, term, time_ms = (state.index, state.term, state.log_time_ms) if state else (0, 0, 0)
     base = recovered.first_index - 1
     if base <= index and index and _term_at(recovered, index) != term:

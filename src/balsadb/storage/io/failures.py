@@ -1,7 +1,7 @@
-"""What to raise when the system, or RocksDB, refuses something, and what an operator can do about the cause.
+"""Translates errors of the OS and of RocksDB into exceptions with advice for the operator.
 
-Damage is only what a checksum or a contradiction proves. Anything else, such as a full disk, is a refusal: it
-names its cause, and its remedy never removes data.
+Only a failed checksum or an inconsistency counts as corruption. Any other error, such as a full disk, is
+reported with its cause, and its remedy never removes data.
 """
 
 from __future__ import annotations
@@ -26,41 +26,41 @@ _REMEDIES: Final = {
     errno.EIO: "the disk fails: see the system's log, and save the data directory before anything else",
 }
 _CAUSES: Final = {os.strerror(number): number for number in (*_REMEDIES, errno.ENOENT, errno.ENOMEM)}
-"""The errors that RocksDB passes on as text, by that text."""
+"""Maps the error texts in RocksDB's messages back to errno values."""
 _IN_USE: Final = ("While lock file", "lock hold by current process")
 """How RocksDB says that another process has its directory open."""
 _CORRUPTION: Final = "Corruption: "
 _READING: Final = "While open"
-"""So it tells of a file that it was about to read."""
+"""Appears in RocksDB's message when it can't open a file for reading."""
 _NEWER: Final = "unsupported format_version"
-"""In what RocksDB says of a table of a later version, or of one whose last bytes are damaged."""
+"""Appears in RocksDB's message about a table of a newer format, or one with a corrupt footer."""
 
 STATE_REMEDY: Final = (
     "Move the directory {}/state away, but keep it, and start the node: it then fetches the state from the "
     "others. A node without others needs its newest backup (balsadb restore)"
 )
-"""Remedy for damage confined to the state: the log is intact, so the node remembers its votes."""
+"""Remedy for corruption confined to the state: the log is intact, so the node remembers its votes."""
 
 
 def failure(what: str, path: str, error: OSError) -> StorageError:
-    """Return what to raise when the system refuses something."""
+    """Return the exception for a failed system call."""
     return _refusal(f"{path}: could not {what}: {error.strerror or error}", error.errno)
 
 
 def state_failure(what: str, path: str, said: str) -> LocalFault:
-    """Return what to raise when RocksDB can't do something with the state at `path`, by what it said.
+    """Return the exception for RocksDB's error message `said` about the state at `path`.
 
-    It calls a corruption also what it could not open for any other reason, so the cause decides.
+    RocksDB also reports files that it merely could not open as corruption, so the errno takes precedence.
     """
     text = " ".join(said.split())
-    said = text.replace(path, "")  # users' names may have any word in them
+    said = text.replace(path, "")  # the path may contain any of the words searched for
     cause = next((number for name, number in _CAUSES.items() if name in said), None)
     if any(sign in said for sign in _IN_USE):
         return StorageError(f"{path}: the state is in use by another process: {text}")
     if _NEWER in said:
         remedy = "Start the version of BalsaDB that wrote it"
         return DataError(path, None, f"a later version has written the state: {text}", remedy)
-    # A file that is to be read and is not there contradicts the one that names it.
+    # A missing file that RocksDB's metadata refers to is corruption.
     missing = cause == errno.ENOENT and _READING in said and os.path.isdir(path)
     if missing or (cause is None and _CORRUPTION in said):
         remedy = STATE_REMEDY.format(os.path.dirname(os.path.dirname(path)))

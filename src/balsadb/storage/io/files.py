@@ -1,8 +1,8 @@
-"""The one door to the file system.
+"""The file system interface of the storage layer.
 
-Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk
-behind them that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync. Only
-`server.runtime.native_disk` writes and syncs past them, by a file's `descriptor`.
+Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk in
+their place that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync. Only
+`server.runtime.native_disk` bypasses them, by a file's `descriptor`.
 
 What the callers rely on, as POSIX gives it:
 
@@ -31,9 +31,9 @@ class File(Protocol):
         """Write all buffers one after another at `offset`. A short write is a failed one (rule W4)."""
 
     def reserve(self, length: int) -> bool:
-        """Take room for `length` bytes, of which those never written read as zeros.
+        """Preallocate `length` bytes; unwritten ones read as zeros.
 
-        False: this system has nothing like it, and zeros must be written.
+        Returns False if the system does not support it; the caller must then write zeros.
         """
 
     def read(self, length: int, offset: int) -> bytes:
@@ -48,17 +48,17 @@ class File(Protocol):
 
     @property
     def descriptor(self) -> int | None:
-        """The kernel's number of the file, if the kernel knows it and can sync it with `fdatasync`."""
+        """The file descriptor, if this is a real file that `fdatasync` makes durable."""
 
     def close(self) -> None:
         """Close the file; nothing is synced by this."""
 
 
 class Lock(Protocol):
-    """An exclusive claim on a path, held until closed or until the process ends."""
+    """An exclusive lock on a path, held until it is closed or the process exits."""
 
     def close(self) -> None:
-        """Give the claim up."""
+        """Release the lock."""
 
 
 class Files(Protocol):
@@ -86,7 +86,7 @@ class Files(Protocol):
         """Make the names in a directory durable."""
 
     def lock(self, path: str) -> Lock:
-        """Claim a path for this process alone, making the file. Raises UsageError when another has it."""
+        """Lock a file exclusively, creating it. Raises UsageError if another process holds the lock."""
 
 
 class OsFiles:
@@ -106,7 +106,7 @@ class OsFiles:
             os.lstat(path)
         except (FileNotFoundError, NotADirectoryError):
             return False
-        except OSError as error:  # there may be one: what is not known must not be made anew
+        except OSError as error:  # it may exist, and must not be recreated on a guess
             raise failure("find out whether there is", path, error) from error
         return True
 
@@ -162,7 +162,7 @@ class OsFiles:
             raise failure("sync", path, error) from error
 
     def lock(self, path: str) -> Lock:
-        """Claim a path for this process alone, making the file. Raises UsageError when another has it."""
+        """Lock a file exclusively, creating it. Raises UsageError if another process holds the lock."""
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
@@ -180,11 +180,11 @@ class OsFiles:
 
 
 class _OsLock:
-    """A lock of flock(2): the kernel frees it when the process ends, however it ends."""
+    """An flock(2) lock, which the kernel releases however the process exits."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
 
     def close(self) -> None:
-        """Give the claim up. The file stays: removing it would let two processes lock two files."""
+        """Release the lock. The file stays: removing it would let two processes lock two different files."""
         os.close(self._descriptor)

@@ -16,11 +16,11 @@ IOV_MAX: Final = 1024
 """Buffers that one `pwritev` takes (rule W4); Linux and macOS agree on it."""
 
 _NOT_TO_BE_HAD: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
-"""What a system says that can't reserve room on this disk."""
+"""The errors of a file system that does not support preallocation."""
 
 
 class OsFile:
-    """A file behind a descriptor. See `files.File`."""
+    """A `files.File` backed by a file descriptor."""
 
     def __init__(self, path: str, descriptor: int) -> None:
         self._path = path
@@ -37,15 +37,15 @@ class OsFile:
             raise failure("write", self._path, error) from error
         if written != expected:
             try:
-                os.pwrite(self._descriptor, b"\0", offset + written)  # tells why: the disk is full, mostly
+                os.pwrite(self._descriptor, b"\0", offset + written)  # to get the errno, usually ENOSPC
             except OSError as error:
                 raise failure("write", self._path, error) from error
             raise StorageError(f"{self._path}: wrote {written} of {expected} bytes at offset {offset}")
 
     def reserve(self, length: int) -> bool:
-        """Take room for `length` bytes, of which those never written read as zeros.
+        """Preallocate `length` bytes; unwritten ones read as zeros.
 
-        False: this system has nothing like it, and zeros must be written.
+        Returns False if the system does not support it; the caller must then write zeros.
         """
         if sys.platform != "linux":
             return False

@@ -1,9 +1,8 @@
-"""Giving the space of removed files back bit by bit.
+"""Frees the space of deleted files gradually.
 
-Many disks are told which blocks are free, as soon as they are (the mount option `discard`, usual on rented
-machines), and do nothing else meanwhile: 90 ms for a file of 64 MiB, for which every sync of the log waits.
-But an open file keeps its blocks when its name is removed, and then they can be freed in pieces. What another
-process reads meanwhile, by `open_whole`, stays as it is.
+With the `discard` mount option, common in the cloud, freeing blocks stalls the disk: 90 ms for a 64 MiB file,
+during which every WAL sync waits. An open file keeps its blocks after it is unlinked, so it can be truncated
+in small steps instead. A file that another process has opened with `open_whole` is left intact.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ from balsadb.storage.io.files import Files, OsFiles
 STEP_BYTES: Final = 1024 * 1024
 """Bytes that are freed at a time, which takes the disk about a millisecond."""
 REST_SECONDS: Final = 0.005
-"""Pause after it."""
+"""Pause after each step."""
 LOOK_SECONDS: Final = 1.0
-"""How often it is looked for files that were removed."""
+"""Interval between scans for deleted files."""
 
 
 def remove_gently(files: Files, path: str) -> None:
@@ -31,7 +30,7 @@ def remove_gently(files: Files, path: str) -> None:
     file = files.open(path)
     try:
         files.remove(path)
-        # Before the first byte goes: after a crash the name may be back, and the file must be whole then.
+        # Sync before truncating: otherwise a crash could bring back the name with a truncated file.
         files.sync_directory(os.path.dirname(path))
         if file.descriptor is not None:
             _free(file.descriptor)
@@ -40,9 +39,9 @@ def remove_gently(files: Files, path: str) -> None:
 
 
 def open_whole(path: str) -> BinaryIO:
-    """Open a file for reading that a node may remove: it keeps its content until it is closed.
+    """Open a file for reading, with a shared lock that keeps a node from truncating it.
 
-    Raises FileNotFoundError when it is gone, or on its way.
+    Raises FileNotFoundError if the file is deleted or being deleted.
     """
     file = open(path, "rb")  # noqa: SIM115 - the caller closes it
     gone = False
@@ -59,7 +58,7 @@ def open_whole(path: str) -> BinaryIO:
 
 
 def _free(descriptor: int, hurry: threading.Event | None = None) -> None:
-    """Free the space of a file that has no name and no reader any more. Any other is left as it is."""
+    """Truncate a file in steps, unless it still has a link or a reader."""
     with contextlib.suppress(OSError):  # then closing it frees the rest
         status = os.fstat(descriptor)
         if status.st_nlink:
@@ -73,14 +72,14 @@ def _free(descriptor: int, hurry: threading.Event | None = None) -> None:
 
 
 class SpaceKeeper:
-    """Frees the space of files that RocksDB removes from a directory when it has merged them.
+    """Gradually frees the space of files that RocksDB deletes after a compaction.
 
-    It has them open, too. RocksDB removes a file when it has no reader any more; copies by hard links keep it
-    whole, since it has another name then.
+    It holds its own descriptor of each file. RocksDB deletes a file only when it no longer reads it, and a
+    file that a snapshot still links to is not truncated.
     """
 
     def __init__(self, directory: str, suffix: str, files_max: int) -> None:
-        """Begin to watch. Of more than `files_max` files the space of some is freed at once, as usual."""
+        """Start watching. Files beyond `files_max` are not tracked, and are freed at once when deleted."""
         self._directory = directory
         self._suffix = suffix
         self._files_max = files_max
@@ -90,7 +89,7 @@ class SpaceKeeper:
         self._thread.start()
 
     def close(self) -> None:
-        """Watch no longer; what is not freed yet is freed at once."""
+        """Stop watching, and free the remaining space at once."""
         self._closing.set()
         self._thread.join()
 
@@ -110,7 +109,7 @@ class SpaceKeeper:
         names = {name for name in os.listdir(self._directory) if name.endswith(self._suffix)}
         gone = self._open.keys() - names
         if gone:
-            OsFiles().sync_directory(self._directory)  # as above
+            OsFiles().sync_directory(self._directory)  # before truncating; see `remove_gently`
         for name in gone:
             descriptor = self._open.pop(name)
             try:

@@ -1,7 +1,7 @@
 """Notices that a process is stuck in one call, as on a dead NFS mount, where no timeout ends it.
 
-Only another thread can tell. It looks where the others are and how much CPU time the process has used:
-when both stay the same, there is no progress. So work that is slow, however long it takes, is no stall.
+A monitor thread samples the other threads' frames and the CPU time of the process: when neither changes,
+there is no progress. So work that is slow, however long it takes, is no stall.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import Final
 
 LOOK_SECONDS: Final = 0.25
 _COMPUTING_SHARE: Final = 0.05
-"""Of one CPU: a process that uses more is inside a long computation, not waiting."""
+"""Share of one CPU above which the process counts as computing rather than waiting."""
 
 
 @contextmanager
 def watching(tell: Callable[[float], None]) -> Iterator[None]:
-    """Let a thread call `tell` again and again with the seconds that the process has been stuck."""
+    """Call `tell` periodically from a thread, with the seconds for which the process has been stuck."""
     ended = threading.Event()
 
     def run() -> None:
@@ -43,7 +43,7 @@ def watching(tell: Callable[[float], None]) -> Iterator[None]:
 
 
 def _other_threads() -> object:
-    """Return where they are. Each call of a function has a frame of its own."""
+    """Return the frame and instruction of every other thread. Each function call has its own frame."""
     frames = sys._current_frames()
     del frames[threading.get_ident()]
     return {(frame, frame.f_lasti) for frame in frames.values()}

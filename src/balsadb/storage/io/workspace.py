@@ -35,7 +35,7 @@ def workspace(parent: str, purpose: str) -> Iterator[str]:
 
 
 def _claim(path: str, stack: ExitStack) -> bool:
-    """Lock a new directory; False when another run was quicker and takes it for an abandoned one."""
+    """Lock a new directory; False if a concurrent run is already removing it as abandoned."""
     try:
         lock = _open_lock(path, stack)
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -49,7 +49,8 @@ def _claim(path: str, stack: ExitStack) -> bool:
 
 
 def _remove_abandoned(parent: str) -> None:
-    with suppress(PermissionError), os.scandir(parent) as entries:  # one may write where one can't list
+    # A directory may be writable but not listable.
+    with suppress(PermissionError), os.scandir(parent) as entries:
         for entry in entries:
             if re.fullmatch(r"\.balsadb-[a-z]+-[0-9a-f]{16}", entry.name):
                 with suppress(OSError), ExitStack() as stack:  # in use, or another user's

@@ -1,9 +1,8 @@
-"""Writeback: giving what RocksDB merges to the disk bit by bit, while it grows.
+"""Starts the writeback of RocksDB's compaction output early, while the files grow.
 
-The log's syncs wait behind whatever else the disk has to write. RocksDB leaves a merged file to the system
-until it is whole, 8 MiB, and syncs it then; its own setting against that (`bytes_per_sync`) has no effect in
-rocksdict, which is built without `sync_file_range(2)`. On a rented machine every sync of the log that met
-such a file took 12 ms instead of a fifth of one.
+WAL syncs queue behind other disk writes. RocksDB leaves an output file in the page cache until it is complete
+(8 MiB) and then syncs it. Its own remedy, `bytes_per_sync`, has no effect in rocksdict, which is built
+without `sync_file_range(2)`. On a cloud VM, a WAL sync that hit such a file took 12 ms instead of 0.2 ms.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ from typing import Final
 HANDED_BYTES: Final = 256 * 1024
 """Bytes that are handed to the disk at a time, which takes it a fraction of a millisecond."""
 REST_SECONDS: Final = 0.005
-"""Pause between two looks at what has grown."""
+"""Interval between checks of the file sizes."""
 FOLLOWED_MAX: Final = 4
 """Files that are followed at a time, the newest ones: RocksDB writes one or two."""
 WRITE: Final = 2
-"""SYNC_FILE_RANGE_WRITE: begin to write, wait for nothing, and keep it all in memory."""
+"""SYNC_FILE_RANGE_WRITE: start writeback without waiting, and keep the pages cached."""
 
 
 def sync_file_range() -> Callable[[int, int, int, int], int] | None:
-    """Return the system call, which gives Python's lock away; None where there is none."""
+    """Return the system call, which releases the GIL; None where it does not exist."""
     call = getattr(ctypes.CDLL(None), "sync_file_range", None) if sys.platform == "linux" else None
     if call is not None:
         call.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
@@ -36,10 +35,10 @@ def sync_file_range() -> Callable[[int, int, int, int], int] | None:
 
 
 class Writeback:
-    """A thread that hands new files of a directory to the disk while they are written."""
+    """A thread that starts the writeback of a directory's new files while they are being written."""
 
     def __init__(self, directory: str, suffix: str, is_merging: Callable[[], bool]) -> None:
-        """`is_merging` is asked in that thread whether there is still something to wait for."""
+        """`is_merging` is called in that thread to tell whether a compaction or flush is still active."""
         self._directory = directory
         self._suffix = suffix
         self._is_merging = is_merging
@@ -48,29 +47,29 @@ class Writeback:
         self._changed = 0
         self._known: set[str] = set()
         self._new_names()
-        self._asked = threading.Semaphore()  # a merging may go on where the last process ended
+        self._asked = threading.Semaphore()  # starts at 1: a compaction may resume at startup
         self._thread = threading.Thread(target=self._run, name="writeback", daemon=True)
         self._thread.start()
 
     def look(self) -> None:
-        """Look whether something is merged now."""
+        """Wake the thread, because a compaction or flush may have started."""
         self._asked.release()
 
     def close(self) -> None:
-        """Look at nothing any more."""
+        """Stop the thread."""
         self._closing = True
         self._asked.release()
         self._thread.join()
 
     def _run(self) -> None:
         while self._asked.acquire() and not self._closing and self._call is not None:
-            with contextlib.suppress(OSError):  # a hint: without it the disk gets everything at once
+            with contextlib.suppress(OSError):  # best effort: without it each file is written at once
                 self._follow(self._call)
 
     def _follow(self, hand_over: Callable[[int, int, int, int], int]) -> None:
-        """Hand over what grows, until nothing is merged any more."""
+        """Start the writeback of newly written bytes until compaction ends."""
         followed: dict[int, int] = {}
-        """Bytes that were handed over, by descriptor, oldest file first."""
+        """Bytes already submitted for writeback, by descriptor, oldest file first."""
         try:
             while not self._closing and self._is_merging():
                 for descriptor, handed in followed.items():
@@ -90,7 +89,7 @@ class Writeback:
                 os.close(descriptor)
 
     def _new_names(self) -> set[str]:
-        """Return the files that have come since the last call. A directory as it was is not read again."""
+        """Return the files created since the last call. An unchanged directory is not listed again."""
         changed = os.stat(self._directory).st_mtime_ns
         if changed == self._changed:
             return set()

@@ -1,17 +1,16 @@
-"""A checkpoint on its way into RocksDB: batches that are small, because each holds Python's lock while it is
-taken.
+"""A checkpoint as a list of RocksDB write batches, kept small because writing each holds the GIL.
 
-The event loop puts them together in slices, and a worker thread makes them count, all of them or none
-(`StateStore.write`, rule C1).
+The event loop builds the batches in slices, and a worker thread writes them atomically (`StateStore.write`,
+rule C1).
 
 Keys on disk begin with a byte that says what they are:
 
-    d<key>   a record of database 0: revision, deadline if there is one, value
-    e<name>  one of another database, or a page of a collection; its name without the beginning
-    (`kv.store.key_encoding`)
-    m        the bookkeeping
+    d<key>   a record of database 0: revision, expiry time if there is one, value
+    e<name>  a record of another database, or a page of a collection: its storage key without the prefix
+             (`kv.store.key_encoding`)
+    m        the state metadata
     s<id>    a session
-    x<hint>  nothing: a hint, which is a deadline, big endian, and the key that is due then
+    x<entry> an expiry index entry, with an empty value: the expiry time (big endian), then the key
 """
 
 from __future__ import annotations
@@ -39,14 +38,14 @@ CHANGE_BYTES: Final = 64
 
 
 def stored_key(name: bytes) -> bytes:
-    """Return the key on disk of a record's name. The order stays the same."""
+    """Return the RocksDB key for a record's storage key. The mapping preserves order."""
     if name < FIRST_OTHER:
         return RECORD + name
     return NAMED_RECORD + name[len(NAMED) :] if name >= NAMED else RECORD + unquoted(name)
 
 
 def stored_name(key: bytes) -> bytes:
-    """Return the name of a record by its key on disk."""
+    """Return a record's storage key, given its RocksDB key."""
     return NAMED + key[1:] if key.startswith(NAMED_RECORD) else quoted(key[1:])
 
 
@@ -56,11 +55,11 @@ class CheckpointBatch:
     __slots__ = ("_into", "_left", "parts", "size")
 
     def __init__(self) -> None:
-        """Begin with nothing."""
+        """Start an empty checkpoint."""
         self.parts: list[WriteBatch] = []
-        """In the order in which they must be taken."""
+        """The write batches, in the order in which they must be written."""
         self.size = 0
-        """Bytes of all, about."""
+        """Approximate total size in bytes."""
         self._begin_part()
 
     def _begin_part(self) -> None:
@@ -76,7 +75,7 @@ class CheckpointBatch:
             self._begin_part()
 
     def clear(self) -> None:
-        """Take all keys and hints away that are there: two range deletions. Comes first."""
+        """Delete all records and the expiry index with two range deletions. Must be called first."""
         self._into.delete_range(RECORD, RECORDS_END)
         self._into.delete_range(HINT, HINTS_END)
 
@@ -86,12 +85,12 @@ class CheckpointBatch:
         self._count(len(record))
 
     def remove(self, key: bytes) -> None:
-        """Take a key away, present or not."""
+        """Delete a key, whether or not it exists."""
         del self._into[stored_key(key)]
         self._count(0)
 
     def bookkeeping(self, data: bytes) -> None:
-        """Replace the bookkeeping."""
+        """Replace the state metadata."""
         self._into[BOOKKEEPING] = data
         self._count(len(data))
 
@@ -101,12 +100,12 @@ class CheckpointBatch:
         self._count(len(data))
 
     def remove_session(self, id: bytes) -> None:
-        """Take a session away, present or not."""
+        """Delete a session, whether or not it exists."""
         del self._into[SESSION + id]
         self._count(0)
 
     def hint(self, hint: bytes, present: bool) -> None:
-        """Set a hint at when a key is due, or take it away, present or not."""
+        """Add an expiry index entry, or delete it whether or not it exists."""
         if present:
             self._into[HINT + hint] = b""
         else:
@@ -114,6 +113,6 @@ class CheckpointBatch:
         self._count(0)
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Take ranges of names away, whatever else the checkpoint says of them. Comes last."""
+        """Delete ranges of storage keys, overriding other changes to them. Must be called last."""
         for first, end in ranges:
             self._into.delete_range(stored_key(first), stored_key(end))

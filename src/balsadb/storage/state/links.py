@@ -1,7 +1,8 @@
-"""A state as it is at one moment, by links to its tables, while RocksDB goes on working with it.
+"""Snapshots of a running RocksDB, made of hard links to its tables.
 
-A table never changes once the manifest names it, and stays until a later manifest does without it. So the
-tables are linked, then the manifest is copied, and then the tables are linked that have come meanwhile.
+A table is immutable once the manifest lists it, and exists until a later manifest drops it. So the tables are
+linked, then the manifest is copied, then any tables created meanwhile are linked. RocksDB can do this itself,
+but rocksdict holds the GIL while it waits for the disk.
 
 RocksDB can do the same itself, but rocksdict holds Python's lock while it waits for the disk.
 """
@@ -19,10 +20,10 @@ _WRAPPER: Final = "rocksdict-config.json"
 
 
 def link_state(source: str, target: str, link: Callable[[str, str], None]) -> None:
-    """Put all into the directory `target` that is needed to open the state at `source` as it is now.
+    """Populate `target` with everything needed to open the current state of `source`.
 
-    `link` makes a link for the file at its first argument. Some tables may come along that no manifest names.
-    When one lacks that the manifest names, which opening the copy tells, RocksDB was quicker: try again.
+    `link(source, target)` creates one link. The result may include tables that the manifest does not list. If
+    opening it shows that a listed table is missing, a compaction won the race: try again.
     """
     linked: set[str] = set()
     _link_tables(source, target, link, linked)
@@ -39,7 +40,7 @@ def link_state(source: str, target: str, link: Callable[[str, str], None]) -> No
 def _link_tables(source: str, target: str, link: Callable[[str, str], None], linked: set[str]) -> None:
     for name in os.listdir(source):
         if name.endswith(TABLE) and name not in linked:
-            with contextlib.suppress(FileNotFoundError):  # merged, and so removed, a moment ago
+            with contextlib.suppress(FileNotFoundError):  # a compaction has just deleted it
                 link(f"{source}/{name}", f"{target}/{name}")
                 linked.add(name)
 

@@ -5,8 +5,8 @@
     group-0/state/<name>/     a RocksDB
     group-0/diverged/<index>/ one that was replaced because it differed from the majority's (rule S10)
 
-RocksDB needs no log of its own: after a crash it holds the newest checkpoint that was written, whole, and the
-entries behind it are applied again from the Raft log (rule C1).
+RocksDB's own WAL is disabled: after a crash it holds the newest checkpoint that was written, whole, and the
+entries after it are applied again from the Raft log (rule C1).
 
 RocksDB works on its own files, not through `Files`; a simulated node has `sim.env.state` in its place.
 """
@@ -63,61 +63,74 @@ POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
 DIVERGED = "diverged"
 DIVERGED_KEPT = 2
-"""States that are kept there, the newest ones."""
+"""Number of diverged states to keep; the newest are kept."""
 BLOCK_CACHE_BYTES = 32 * 1024 * 1024
-"""RocksDB's memory for blocks of its files, by default."""
+"""Default size of RocksDB's block cache."""
 NEXT_CHECKPOINT = "next-cut"
 """Name of a file that older versions made for each checkpoint, and that one may have left behind."""
 PART_REST_SECONDS = 0.0001
 """Pause after each part of a checkpoint."""
 CHECKPOINTS_MERGED = 16
-"""Checkpoints that are merged into the rest at a time. That may read and write all of the state: with a
-million keys, 8 at a time cost nearly twice as much, and 4 six times. But a look for a key on disk has to ask
-each."""
+"""Level-0 files (one per checkpoint) that trigger a compaction.
+
+A compaction may rewrite the whole state: with a million keys, 8 files cost nearly twice as much and 4 six
+times. But a lookup must check each file.
+"""
 CHECKPOINTS_UNMERGED_SLOW = 48
 CHECKPOINTS_UNMERGED_MAX = 64
-"""With this many checkpoints to merge RocksDB is behind, and the next one waits."""
+"""Numbers of level-0 files at which RocksDB slows and stops writes, which delays the next checkpoint."""
 FILE_BYTES = 8 * 1024 * 1024
-"""Length of the files that RocksDB merges checkpoints into. It syncs each when it is full, and the log's
-syncs wait behind that: with 64 MiB, its own default, some clients waited for 150 ms."""
+"""Target size of compaction output files.
+
+RocksDB syncs each when it is full, and WAL syncs queue behind that: with the default of 64 MiB some clients
+waited for 150 ms.
+"""
 STATE_FILES_MIN, STATE_FILES_MAX = 256, 4096
-"""Files that a state may keep open, where the system allows the process few or many."""
+"""Bounds on the number of files that the state store keeps open."""
 STATE_FILES_SHARE = 1 / 8
-"""Between them it is this part of what the process may have open."""
+"""Within those bounds, the state store's share of the process's open file limit."""
 SPACE_FILES_SHARE = 1 / 4
-"""This part of them is open a second time, so that its space goes back bit by bit when it is removed."""
+"""The share of those descriptors that `SpaceKeeper` uses to free deleted files gradually."""
 TABLE_FORMAT = 6
-"""Of RocksDB's tables, by its own numbers. Its later versions write a newer one unless they are told, and a
-cluster that is upgraded sends such tables to nodes that don't know it yet."""
+"""RocksDB's table format version.
+
+Pinned, because newer RocksDB versions default to a newer format, which nodes that are not upgraded yet could
+not read in a snapshot.
+"""
 BLOOM_BITS = 10
-"""Bits a key of the filters that save reading for absent keys; one in a hundred slips through."""
+"""Bits per key of the Bloom filters, which gives 1 % false positives."""
 MERGED_BYTES_MAX = 800 * 1024 * 1024
-"""Bytes that are merged per second at most, and a twentieth of it when that is enough, which RocksDB finds
-out. At full speed merging took half a processor and all of the disk, for seconds."""
+"""Compaction rate limit in bytes per second.
+
+RocksDB lowers it to a twentieth when that is enough. Unlimited, compaction took half a CPU and all of the
+disk for seconds.
+"""
 MERGED_SLICE_US = 10_000
 MERGED_FAIRNESS = 10
-"""RocksDB's own value: one in ten requests of the less urgent kind goes first."""
+"""RocksDB's default: one in ten low-priority requests goes first."""
 
 MERGING_NICER = 10
-"""The threads that merge checkpoints are nicer than the event loop by this much: where all processors are
-busy they get a tenth of one instead of half. With 19 they got next to nothing and fell seconds behind."""
+"""Niceness of the compaction threads relative to the event loop.
+
+On busy CPUs they get a tenth of one instead of half. With 19 they were starved and fell seconds behind.
+"""
 
 COPIES_TRIED = 5
-"""A copy fails when RocksDB merges the tables of a merging before all are linked, which takes it seconds."""
+"""Attempts at a snapshot. One fails only if compactions delete a table before it is linked."""
 
 STALL_SECONDS = 0.05
-"""Pause before a RocksDB that is behind with its work is asked again."""
+"""Pause before retrying a write during a RocksDB write stall."""
 STALLED = "Write stall"
-"""What it says then."""
+"""Appears in RocksDB's error message during a write stall."""
 CHECKPOINT_BYTES_MAX = 1 << 34
-"""With more in memory RocksDB would begin to write on its own, perhaps only a part of a checkpoint."""
+"""Memtable size. It is huge so that RocksDB never flushes part of a checkpoint automatically."""
 KEYS_AT_ONCE = 8
 """Keys that are looked up in one call. RocksDB returns all their values, and each may have 8 MiB."""
 SLICE_BYTES = 4 * 1024 * 1024
-"""Keys and values that a slice of keys passes by before it ends, however few keys it has."""
+"""A range read ends after this many bytes of keys and values, however few keys it has found."""
 _THREADS = "/proc/self/task"
 _ROCKSDB = b"rocksdb:"
-"""With that the names of its threads begin."""
+"""Prefix of the names of RocksDB's threads."""
 
 _T = TypeVar("_T")
 
@@ -148,14 +161,14 @@ class StateStore:
     ) -> None:
         """Open the RocksDB at `path`, making it when there is none.
 
-        Raises DataError when it is damaged, StorageError when the system refuses something. With `read_only`
-        no byte in the directory changes, and it must be there. `name` is what messages call the directory.
+        Raises DataError when it is corrupt, StorageError when a system call fails. With `read_only` no byte
+        in the directory changes, and it must be there. `name` is what messages call the directory.
         """
         self.path = path
         self._name = name or path
         access = AccessType.read_only() if read_only else AccessType.read_write()
-        # The keys' family is named, since of a database that is there rocksdict takes the options of families
-        # that are not from a file in it, which knows neither the cache nor the filters.
+        # Name the column family explicitly. Otherwise, for an existing database, rocksdict loads its options
+        # from a file that includes neither the cache nor the filters.
         self._options = options = _options(block_cache_bytes)
         self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
         _stand_back()
@@ -163,7 +176,7 @@ class StateStore:
         how.disable_wal = how.no_slowdown = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
         self._writing = threading.Lock()
         self._whole = True
-        """False while a part of a checkpoint is in RocksDB's memory."""
+        """False while the memtable holds a partial checkpoint."""
         if not read_only:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(f"{path}/{NEXT_CHECKPOINT}")
@@ -172,7 +185,7 @@ class StateStore:
 
     @property
     def bookkeeping(self) -> StateMetadata | None:
-        """The bookkeeping of the newest checkpoint; None when there was none."""
+        """The metadata of the newest checkpoint; None if there is none."""
         data = self._do("read", lambda: self._database.get(BOOKKEEPING))
         return None if data is None else decode_bookkeeping(data)
 
@@ -200,7 +213,7 @@ class StateStore:
         return found or []
 
     def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in the order of their keys' bytes, as of the beginning."""
+        """Yield all records in key order, as of the start of the iteration."""
         for name, data in self._records():
             yield name, decode_record(data)
 
@@ -221,10 +234,10 @@ class StateStore:
                 break
             yield key, cursor.value()
             cursor.next()
-        self._do("read", cursor.status)  # a damaged block ends the loop as if there were no more
+        self._do("read", cursor.status)  # a corrupt block ends the loop silently
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return keys from `start` on, each with its deadline or 0, and where to go on; None at the end."""
+        """Return keys from `start` on, each with its expiry time or 0, and the next key (None at the end)."""
         found: list[tuple[bytes, int]] = []
         cursor = self._do("read", self._database.iter)
         cursor.seek(stored_key(start))
@@ -255,7 +268,7 @@ class StateStore:
         return stored_name(key) if key is not None and is_record(key) else None
 
     def hints(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` hints from `start` on, in their order."""
+        """Return up to `count` expiry index entries from `start` on, in order."""
         found: list[bytes] = []
         cursor = self._do("read", self._database.iter)
         cursor.seek(HINT + start)
@@ -269,24 +282,24 @@ class StateStore:
         return found
 
     def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all records encoded and by their keys on disk, in the order of those.
+        """Yield all encoded records with their RocksDB keys, in key order.
 
-        Only those: sessions and bookkeeping belong to this cluster and not to one made of a copy (rule M4).
+        Sessions and metadata are left out: they must not pass to a cluster restored from a backup (rule M4).
         """
         return ((stored_key(name), data) for name, data in self._records())
 
     # ------------------------------------------------------------------- checkpoints
 
     def batch(self) -> CheckpointBatch:
-        """Begin a checkpoint; it is nothing until it is written."""
+        """Start a checkpoint; it has no effect until `write` is called."""
         return CheckpointBatch()
 
     def write(self, checkpoint: CheckpointBatch) -> int:
-        """Let a checkpoint happen, as a whole and durably, and return its bytes. In a worker thread.
+        """Write a checkpoint atomically and durably, and return its size. Runs in a worker thread.
 
-        RocksDB has the checkpoint in memory only until all of it goes to the disk as one table. No part of it
-        may get there earlier. So an interrupted process must not close RocksDB, which would write the part
-        that is there. Raises LocalFault, and then nothing more can be written.
+        The checkpoint stays in the memtable until it is flushed as one table, and no part may reach the disk
+        earlier. So an interrupted process must not close RocksDB, which would flush the partial checkpoint.
+        Raises LocalFault, after which nothing more can be written.
         """
         with self._writing:
             self._whole = False
@@ -294,10 +307,10 @@ class StateStore:
             try:
                 for part in checkpoint.parts:
                     self._take(part)
-                    time.sleep(PART_REST_SECONDS)  # others wait for Python's lock
+                    time.sleep(PART_REST_SECONDS)  # let other threads take the GIL
                 if self._writeback is not None:
                     self._writeback.look()
-                self._database.flush(True)  # waits without the lock
+                self._database.flush(True)  # releases the GIL while it waits
             except Exception as error:
                 raise self._refusal("write", error) from error
             _keep_for_ever(self._database, no_longer=True)
@@ -308,7 +321,7 @@ class StateStore:
         return checkpoint.size
 
     def _take(self, part: WriteBatch) -> None:
-        """Put a part of a checkpoint into RocksDB's memory; wait as long as it is behind with merging."""
+        """Write one batch to the memtable, retrying during a write stall."""
         while True:
             try:
                 return self._database.write(part, self._write_options)
@@ -324,13 +337,12 @@ class StateStore:
 
     @property
     def is_behind(self) -> bool:
-        """Tell whether RocksDB is so far behind with merging that the next checkpoint should wait."""
+        """Tell whether compaction is so far behind that the next checkpoint should wait."""
         found = self.properties(("is-write-stopped", "actual-delayed-write-rate"))
         return any(found.values())
 
     def copy_to(self, path: str) -> StateStore:
-        """Make a copy by hard links, with all checkpoints written so far, at a new directory; return it, to
-        be read.
+        """Create a hard-linked snapshot of all written checkpoints at `path`, and open it read-only.
 
         In a worker thread. Raises LocalFault.
         """
@@ -352,14 +364,14 @@ class StateStore:
         raise AssertionError("unreachable")
 
     def _remove_others(self) -> None:
-        """Remove tables that are not part of the state: a copy has some that were being made or merged."""
+        """Remove tables that the manifest does not list: unfinished or already compacted ones."""
         ours = {str(file["name"]).lstrip("/") for file in self._database.live_files()}
         for name in os.listdir(self.path):
             if name.endswith(TABLE) and name not in ours:
                 os.unlink(f"{self.path}/{name}")
 
     def close(self) -> None:
-        """Close. In a worker thread: RocksDB waits for its own."""
+        """Close the store. Call in a worker thread, since RocksDB waits for its background threads."""
         if self._writeback is not None:
             self._writeback.close()
         if self._whole:
@@ -372,7 +384,7 @@ class StateStore:
         return sum(int(file["size"]) for file in self._database.live_files())
 
     def properties(self, names: Sequence[str]) -> dict[str, int]:
-        """Return numbers that RocksDB keeps about itself; one that it does not know is left out.
+        """Return RocksDB's integer properties by name; unknown ones are omitted.
 
         For names see the `rocksdb::DB::Properties` of its documentation. A few microseconds each.
         """
@@ -380,7 +392,7 @@ class StateStore:
         return {name: value for name, value in values.items() if value is not None}
 
     def _do(self, what: str, work: Callable[[], _T]) -> _T:
-        """Have RocksDB do something, and turn a failure into the sentence that an operator needs."""
+        """Run a RocksDB operation, and translate a failure into an error for the operator."""
         try:
             return work()
         except Exception as error:
@@ -391,14 +403,13 @@ class StateStore:
 
 
 def _keep_for_ever(database: Rdict, *, no_longer: bool = False) -> None:
-    """Keep an object alive also when the interpreter ends, which would close it."""
+    """Leak a reference, so that the database is not closed even at interpreter exit."""
     change = ctypes.pythonapi.Py_DecRef if no_longer else ctypes.pythonapi.Py_IncRef
     change(ctypes.py_object(database))
 
 
 def _stand_back() -> None:
-    """Let clients come before the merging of checkpoints. RocksDB begins its threads when it first needs
-    them."""
+    """Lower the priority of RocksDB's threads. Call it repeatedly, since they are started on demand."""
     nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + MERGING_NICER
     with contextlib.suppress(OSError):  # other systems have no such directory, and a thread may have ended
         for thread in os.listdir(_THREADS):
@@ -416,11 +427,11 @@ def _options(block_cache_bytes: int) -> Options:
     options.set_level_zero_stop_writes_trigger(CHECKPOINTS_UNMERGED_MAX)
     options.set_write_buffer_size(CHECKPOINT_BYTES_MAX)
     options.set_max_background_jobs(2)
-    # Bit by bit: the log's syncs wait behind whatever else is written.
+    # Write in small pieces: WAL syncs queue behind other writes.
     options.set_writable_file_max_buffer_size(HANDED_BYTES)
     options.set_auto_tuned_ratelimiter(MERGED_BYTES_MAX, MERGED_SLICE_US, MERGED_FAIRNESS)
     options.set_target_file_size_base(FILE_BYTES)
-    # It would take a quarter of the time of merging, and that of the event loop for each checkpoint.
+    # Compression would take a quarter of the compaction time, and event loop time for each checkpoint.
     options.set_compression_type(DBCompressionType.none())
     options.set_level_compaction_dynamic_level_bytes(True)
     options.set_keep_log_file_num(2)
@@ -430,15 +441,15 @@ def _options(block_cache_bytes: int) -> Options:
     table.set_format_version(TABLE_FORMAT)
     table.set_bloom_filter(BLOOM_BITS, False)
     table.set_block_cache(Cache(block_cache_bytes))
-    # Beside the block cache and not in it, where data blocks would push them out: with a million keys a look
-    # for a key that is not in memory took 7 us with them inside, and 4 us so. They take about 2 bytes a key.
+    # Keep index and filter blocks outside the block cache, where data blocks would evict them: with a million
+    # keys an uncached lookup took 7 us with them inside and 4 us outside. They take about 2 bytes per key.
     table.set_cache_index_and_filter_blocks(False)
     options.set_block_based_table_factory(table)
     return options
 
 
 def make_durable(files: Files, directory: str) -> None:
-    """Make what RocksDB wrote into a closed state durable, whatever it left to the system."""
+    """Sync all files of a closed RocksDB, and its directory."""
     for name in os.listdir(directory):
         with open(f"{directory}/{name}", "rb") as file:
             os.fsync(file.fileno())
@@ -450,14 +461,14 @@ class Current(NamedTuple):
 
     path: str
     installed: Index
-    """Its index when it was received from another node; 0 when it grew here."""
+    """The snapshot's index if the state was installed from another node; 0 if it was built locally."""
 
 
 def read_pointer(path: str, data: bytes | None, names: Iterable[str] = ()) -> Current:
-    """Return which state counts by the pointer at `path`. `data` is its content, None when it is missing.
+    """Return the state that the pointer file at `path` selects. `data` is its content, None if missing.
 
-    `names` are those beside it. Raises DataError when it contradicts them: at a start all states but the one
-    that counts are removed, and a state may be the only copy of everything.
+    `names` are the entries of its directory. Raises DataError if the pointer contradicts them, because
+    startup deletes all other states, and one of them may be the only copy of the data.
     """
     directory = os.path.dirname(path)
     states = {name for name in names if name.isdigit()}
@@ -474,7 +485,7 @@ def read_pointer(path: str, data: bytes | None, names: Iterable[str] = ()) -> Cu
 
 
 class StateDirectory:
-    """Which of the state directories counts, and how another one takes its place."""
+    """Tracks which state directory is current, and switches to another one atomically."""
 
     def __init__(self, files: Files, path: str, block_cache_bytes: int = BLOCK_CACHE_BYTES) -> None:
         self.path = path
@@ -505,7 +516,7 @@ class StateDirectory:
         return f"{self.path}/{max(names, default=0) + 1}"
 
     def switch(self, name: str, installed: Index) -> None:
-        """Let another state count from now on, durably (rule C4)."""
+        """Durably make another state the current one (rule C4)."""
         files, pointer = self._files, f"{self.path}/{POINTER}"
         temporary = pointer + ".tmp"
         file = files.open(temporary, create=True)
@@ -518,7 +529,7 @@ class StateDirectory:
         files.sync_directory(self.path)
 
     def set_aside(self, store: StateStore, index: Index) -> str:
-        """Keep a state that has diverged for people to look at, durably; return where. In a worker thread."""
+        """Durably keep a diverged state for inspection, and return its path. Runs in a worker thread."""
         directory = f"{os.path.dirname(self.path)}/{DIVERGED}"
         path = f"{directory}/{index}"
         self._files.make_directories(directory)
@@ -531,7 +542,7 @@ class StateDirectory:
         return path
 
     def clean(self) -> None:
-        """Remove the states that don't count any more, or never did."""
+        """Remove all states but the current one."""
         current = os.path.basename(self.current().path)
         for name in self._files.list(self.path):
             if name.isdigit() and name != current:

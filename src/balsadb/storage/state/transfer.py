@@ -1,11 +1,11 @@
-"""A state as files: offering a copy of it to a follower, and receiving one in `incoming/`.
+"""The files of snapshot transfers: offering a snapshot, and receiving one in `incoming/`.
 
-    group-0/outgoing/<index>/    a copy by hard links, kept while a follower needs it
-    group-0/incoming/OFFER       what is being received, as it was offered
-    group-0/incoming/files/      what has come of it
+    group-0/outgoing/<index>/    a hard-linked snapshot, kept while a follower needs it
+    group-0/incoming/OFFER       the offer of the snapshot being received
+    group-0/incoming/files/      the files received so far
 
-Everything here is for worker threads. What was received counts only once every file has its checksum and is
-durable, and a pointer says so (`state.StateDirectory.switch`, rule C4); until then the old state stays.
+Everything here runs in worker threads. A received snapshot becomes current only when every file is verified
+and durable, and the pointer is switched (`StateDirectory.switch`, rule C4). Until then the old state stays.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFi
 
 READ_BYTES = 1 << 20
 MARGIN_BYTES = 64 * 1024 * 1024
-"""Free space that must remain beside a received state."""
+"""Free space that must remain after a snapshot has been received."""
 
 
 class Outgoing:
-    """A copy that is offered to followers."""
+    """A snapshot that is offered to followers."""
 
     def __init__(self, path: str, offer: Offer) -> None:
         self.path = path
@@ -36,12 +36,12 @@ class Outgoing:
 
     @classmethod
     def make(cls, store: StateStore, directory: str) -> Outgoing:
-        """Make a copy of all checkpoints written so far in a fresh directory. Raises LocalFault."""
+        """Snapshot all checkpoints written so far into a new directory. Raises LocalFault."""
         shutil.rmtree(directory, ignore_errors=True)
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
         copy = store.copy_to(directory)
         try:
-            bookkeeping = copy.bookkeeping  # never that of the running node (rule C2)
+            bookkeeping = copy.bookkeeping  # the snapshot's own, never the running node's (rule C2)
         finally:
             copy.close()
         if bookkeeping is None:
@@ -50,24 +50,24 @@ class Outgoing:
         return cls(directory, Offer(bookkeeping.index, bookkeeping.term, files))
 
     def chunk(self, file: int, offset: int) -> Chunk:
-        """Read the piece of a file that begins at `offset`."""
+        """Read the chunk of a file that begins at `offset`."""
         with open(f"{self.path}/{self.offer.files[file].name}", "rb") as source:
             source.seek(offset)
             return Chunk(file, offset, source.read(CHUNK_BYTES_MAX))
 
     def remove(self) -> None:
-        """Forget it."""
+        """Delete the snapshot."""
         shutil.rmtree(self.path, ignore_errors=True)
 
 
 class Incoming:
-    """A state that is being received, in order, piece by piece.
+    """A snapshot that is being received, chunk by chunk and in order.
 
-    The simulator has one with other files: it replaces what stands under "files" below.
+    The simulator overrides the methods in the "files" section below.
     """
 
     def __init__(self, files: Files, group: str, offer: Offer) -> None:
-        """Begin, or go on where a former connection ended. Raises ProtocolError, StorageError."""
+        """Start receiving, or resume an interrupted transfer. Raises ProtocolError, StorageError."""
         self.offer = offer
         self._group = group
         self._files = files
@@ -80,17 +80,17 @@ class Incoming:
         self.resume = self._find()
 
     def _find(self) -> Resume:
-        """Return where to go on. What is there is checked when all is there."""
+        """Return the position at which to resume. Existing bytes are verified only at the end."""
         for position, file in enumerate(self.offer.files):
             length = self._length(file.name)
             if length > file.length:
-                length = -1  # it begins anew, and its first piece empties it
+                length = -1  # restart the file; its first chunk truncates it
             if length < file.length:
                 return Resume(position, max(length, 0))
         return Resume(len(self.offer.files), 0)
 
     def take(self, chunk: Chunk) -> None:
-        """Write the next piece. Raises ProtocolError when it is another one, StorageError."""
+        """Write the next chunk. Raises ProtocolError if it is out of order, or StorageError."""
         expected = self.resume
         if self.complete or (chunk.file, chunk.offset) != (expected.file, expected.offset):
             raise ProtocolError(f"a peer sends {chunk.file}:{chunk.offset} where {expected} is due")
@@ -117,7 +117,7 @@ class Incoming:
         self._files.sync_directory(f"{self._path}/files")
 
     def put_in_place(self, directory: StateDirectory) -> StateStore:
-        """Move what was verified next to the state in use, let it count, durably, and open it (rule C4)."""
+        """Move the verified snapshot into place, durably make it current, and open it (rule C4)."""
         path = directory.fresh()
         self._move(path)
         store = directory.open(path)
@@ -140,7 +140,7 @@ class Incoming:
 
     def _goes_on(self) -> bool:
         if not os.path.isdir(f"{self._path}/files"):
-            return False  # a process ended when it had moved them, and before they counted
+            return False  # a crash came after the move and before the switch
         try:
             with open(f"{self._path}/OFFER", "rb") as source:
                 return source.read() == msgspec.msgpack.encode(self.offer)
@@ -172,14 +172,14 @@ class Incoming:
             raise failure("write", self._name(name), error) from error
 
     def _sync(self, name: str) -> StateFile:
-        """Make a file durable; return what it is."""
+        """Make a file durable, and return its length and checksum."""
         return _describe(f"{self._path}/files", name, sync=True)
 
     def _move(self, path: str) -> None:
         os.rename(f"{self._path}/files", path)
 
     def drop(self) -> None:
-        """Forget all of it."""
+        """Delete everything that was received."""
         shutil.rmtree(self._path, ignore_errors=True)
 
     def _name(self, name: str) -> str:
@@ -187,7 +187,7 @@ class Incoming:
 
 
 def _travels(name: str) -> bool:
-    """Tell whether a file of a RocksDB is part of its content."""
+    """Tell whether a RocksDB file belongs in a snapshot."""
     return name not in {"LOCK", "LOG", "IDENTITY"} and not name.startswith("LOG.old")
 
 

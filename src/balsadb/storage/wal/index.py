@@ -1,6 +1,6 @@
-"""Where each entry of the log lies: eight bytes of memory per entry.
+"""The in-memory index from log entries to file positions: eight bytes per entry.
 
-Per segment two arrays of 32-bit numbers hold offset and length of the entries that count. An entry that was
+Per segment two arrays of 32-bit numbers hold offset and length of the live entries. An entry that was
 overwritten (rule W2) is forgotten here and stays in its file. An overwrite always drops a whole suffix, so
 each segment holds at most one run of consecutive indexes, and the runs follow one another without a gap.
 
@@ -28,7 +28,7 @@ class Extent(NamedTuple):
 
 
 class _Run:
-    """The entries of one segment that count."""
+    """The live entries of one segment."""
 
     __slots__ = ("first", "lengths", "offsets", "path")
 
@@ -45,7 +45,7 @@ class LogIndex:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._runs: list[_Run] = []
-        """Of every segment, the empty ones too, in the order of the files."""
+        """One run per segment, including empty ones, in file order."""
         self._next: Index = 1
 
     @property
@@ -55,12 +55,14 @@ class LogIndex:
 
     @property
     def first_index(self) -> Index:
-        """Index of the first entry whose place is known; one more than the last when there is none."""
+        """Index of the first indexed entry; `last_index + 1` if there is none."""
         return next((run.first for run in self._runs if run.offsets), self._next)
 
     def places(self) -> list[tuple[str, Index, Index]]:
-        """Return path, first and last index of every segment, oldest first; the last one is one less than
-        the first where no entry counts."""
+        """Return each segment's path, first and last index, oldest first.
+
+        For a segment without live entries, last is first - 1.
+        """
         with self._lock:
             return [(run.path, run.first, run.first + len(run.offsets) - 1) for run in self._runs]
 
@@ -100,7 +102,7 @@ class LogIndex:
     def locate(self, first: Index, last: Index, bytes_max: int) -> Extent | None:
         """Find entries from `first` on, at most to `last`, that lie in one file within `bytes_max` bytes.
 
-        One entry is always found. None when `first` is not in the log (it was overwritten, or is no more).
+        One entry is always found. None when `first` is not in the log (it was overwritten, or compacted).
         """
         with self._lock:
             for run in reversed(self._runs):

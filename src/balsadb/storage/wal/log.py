@@ -1,14 +1,15 @@
-"""The write-ahead log: plan decides bytes and places, execute does the I/O, complete lets it count.
+"""The write-ahead log: `plan` lays out a write, `execute` does the I/O, and `complete` records it.
 
-One write is under way at a time (rule W3):
+One write is in flight at a time (rule W3):
 
     event loop       write = wal.plan(batch)                      wal.complete(write)
     sync thread                              wal.execute(write)
     any worker             wal.read(...)     wal.prepare()     wal.collect()     wal.note_end()
 
 `plan` and `complete` touch memory only, `execute` touches files only. `read`, `prepare`, `collect` and
-`note_end` may run in worker threads at any time, beside all others. After a failed write or sync the object
-refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell (rule W4).
+`note_end` may run in worker threads at any time, concurrently with all others. After a failed write or sync
+the object refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell
+(rule W4).
 
 Instead of `execute` the sync thread may itself write to the file that `descriptor` names, and sync it.
 """
@@ -44,8 +45,10 @@ FIRST_SEGMENT_BYTES: Final = 1 << 20
 `SEGMENT_GROWTH` times as large, until they have the size of the options."""
 SEGMENT_GROWTH: Final = 4
 LARGE_WRITE_BYTES: Final = 64 * 1024
-"""While writes are so large, the next segment is not filled with zeros: to write them takes the disk longer
-than to note, with each write, which blocks it has begun to use."""
+"""While writes are this large, the next segment is only preallocated.
+
+Zero-filling it would cost more than the metadata update that each write to new blocks needs.
+"""
 SEGMENT_BYTES_MAX: Final = 1 << 31
 """Offsets are kept as 32-bit numbers."""
 
@@ -59,12 +62,12 @@ class WalOptions:
     tail_bytes_max: int = 4 * 1024 * 1024
     """Bytes of the newest entries that a start reads for the memory cache."""
     fill_rest_seconds: float = 0.0
-    """Pause between two steps in which the next segment is filled ahead of need."""
+    """Pause between two steps of zero-filling the next segment."""
 
 
 @dataclass
 class NewSegment:
-    """The wish for a segment, made by `plan`; `execute` fills in the lower half."""
+    """A request for a new segment, made by `plan`; `execute` fills in `file`, `path` and `length`."""
 
     header: SegmentHeader
     bytes_min: int
@@ -75,7 +78,7 @@ class NewSegment:
 
 
 class WalWrite:
-    """One durable step on its way to the disk. Only its number is of use to others."""
+    """One planned write to the WAL. Callers need only its `number`."""
 
     __slots__ = (
         "buffers",
@@ -107,10 +110,10 @@ class WalWrite:
         self.offset = offset
         self.length = length
         self.first_index = first_index
-        """Of the first entry; 0 when there is none."""
+        """Index of the first entry; 0 if there is none."""
         self.entry_lengths = entry_lengths
         self.hard_state = hard_state
-        """In force after this write."""
+        """The hard state after this write."""
         self.new_segment = new_segment
         self.start = start
         """Where the log begins after this write, if that changes."""
@@ -135,9 +138,9 @@ class Wal:
         self._file: File | None = None
         """The newest segment. Changed by `execute` only."""
         self._length = 0
-        """Of the newest segment's file."""
+        """Length of the newest segment's file."""
         self._end = 0
-        """Where the next batch goes in it."""
+        """Offset of the next batch in the newest segment."""
         self._newest_bytes = 0
         """Length of the newest batch."""
         self._sequence = 0
@@ -167,7 +170,7 @@ class Wal:
             raise
 
     def close(self) -> None:
-        """Close the files. The caller has waited for the write under way; `prepare` is interrupted."""
+        """Close the files. The caller has waited for the write in flight; `prepare` is interrupted."""
         self._failure = self._failure or "the log is closed"
         self._maker.close()
         if self._end_file is not None:
@@ -202,7 +205,7 @@ class Wal:
             self._make_certain(file, data, replay)
         for left_over in filter(segments.is_temporary, files.list(directory)):
             files.remove(f"{directory}/{left_over}")
-        # A name may be there that no sync has made durable, and what follows relies on it.
+        # A segment's name may not be durable yet, and what follows relies on it.
         files.sync_directory(directory)
         if not names:
             end_file.note(LogEnd())
@@ -215,7 +218,7 @@ class Wal:
         return msgspec.structs.replace(recovered, tail=self._read_tail())
 
     def restart(self, index: Index, term: Term) -> Recovered:
-        """Drop the whole log, durably; it begins behind an installed state (rule C4). Only at a start."""
+        """Durably drop the whole log and restart it after an installed snapshot (rule C4). Startup only."""
         state = in_force(self._hard_state, term)
         state = HardState(state.term, state.vote, index)
         write = self.plan(WriteBatch(0, (), state, LogStart(index, term, False)))
@@ -224,12 +227,12 @@ class Wal:
         return Recovered(state, index + 1, index, ((index, term),))
 
     def _make_certain(self, file: File, data: bytes, replay: Replay) -> None:
-        """Make what recovery found durable: everything it returns counts as such.
+        """Make everything that recovery found durable, since the caller will treat it as durable.
 
-        The newest batch may have been read from memory only: the process was killed before its sync, or the
-        sync failed, after which the system takes the bytes for written though the disk never got them.
-        Writing them again makes a sync reach the disk in both cases. The same holds for the zeros behind:
-        they replace a torn batch, or one that an interrupted start has replaced in memory only.
+        The newest batch may have been read from the page cache only: the process was killed before its sync,
+        or the sync failed, after which the kernel marks the pages clean though they never reached the disk.
+        Rewriting them makes the sync effective in both cases. Likewise for the zeros after it: they replace a
+        torn batch, which an interrupted recovery may have zeroed in the page cache only.
         """
         if replay.newest_batch is not None:
             start, stop = replay.newest_batch
@@ -256,7 +259,7 @@ class Wal:
     # ------------------------------------------------------------------------------- writing
 
     def plan(self, batch: WriteBatch) -> WalWrite:
-        """Decide what bytes go where. On the event loop; only when no write is under way."""
+        """Decide what bytes go where. On the event loop; only when no write is in flight."""
         self._check()
         if self._flying is not None:
             raise InvariantError(f"write {batch.number} is planned while {self._flying.number} is under way")
@@ -296,7 +299,7 @@ class Wal:
         return self._flying
 
     def _wish(self, first_index: Index, length: int) -> NewSegment:
-        """Describe the next segment: what is in force now goes into its header (rule W2)."""
+        """Describe the next segment; its header carries the current hard state and log start (rule W2)."""
         if length > SEGMENT_BYTES_MAX - SECTOR_BYTES:
             raise InvariantError(f"a batch of {length} bytes is larger than any segment")
         header = SegmentHeader(
@@ -323,7 +326,7 @@ class Wal:
                 assert self._file is not None
                 self._file.close()
                 self._file = new.file
-                # rule W5: from here on the log is not whole without this segment.
+                # rule W5: from here on, losing this segment must be detected.
                 assert self._end_file is not None
                 self._end_file.note(LogEnd(new.header.sequence, new.header.batch))
             assert self._file is not None
@@ -342,13 +345,13 @@ class Wal:
         return self._file.descriptor
 
     def failed(self, error: OSError) -> Exception:
-        """Note that the caller could not, and return what to raise. The log refuses everything afterwards."""
+        """Record that the caller's own write failed, and return the exception. The log is unusable then."""
         refusal = failure("write or sync", self._index.places()[-1][0], error)
         self._failure = str(refusal)
         return refusal
 
     def complete(self, write: WalWrite) -> None:
-        """Let a write count that is durable. On the event loop."""
+        """Record that a write is durable, and index its entries. On the event loop."""
         self._check()
         if write is not self._flying:
             raise InvariantError(f"write {write.number} is completed and was not under way")
@@ -384,8 +387,9 @@ class Wal:
     def collect(self) -> None:
         """Remove the files of segments before the log's start. In a worker thread. Raises StorageError.
 
-        The newest segment names the start, the vote and the term in its header or behind it (rule W2), so
-        nothing that counts lies in them. Oldest first, each durably: a crash in between leaves no gap.
+        The newest segment holds the log start, the vote and the term in its header or its records (rule W2),
+        so the old ones are not needed. They are removed oldest first, each durably, so that a crash leaves no
+        gap.
         """
         while self._obsolete:
             remove_gently(self._files, self._obsolete[0])
@@ -400,7 +404,7 @@ class Wal:
         """Return the first index of the longest suffix of the log that takes at most `bytes_max` bytes."""
         return self._index.tail_first(bytes_max)
 
-    # ------------------------------------------------------------------------------- segments ahead of need
+    # ------------------------------------------------------------------------------- preallocation
 
     @property
     def prepare_due(self) -> bool:
@@ -408,7 +412,7 @@ class Wal:
         return self._end * 8 > self._length and not self._maker.has_spare and self._failure is None
 
     def prepare(self) -> None:
-        """Make the next segment's file. In a worker thread, beside everything else.
+        """Make the next segment's file. In a worker thread, concurrently with all other calls.
 
         Raises StorageError; the log refuses everything afterwards, unless it was being closed.
         """
@@ -420,7 +424,7 @@ class Wal:
             raise
 
     def _rest(self, filled: float) -> None:
-        """Let the disk be for a moment if the next segment is filled twice as far as this one is used."""
+        """Throttle zero-filling while it is more than twice as far along as the current segment's use."""
         if filled * self._length > 2 * self._end:
             time.sleep(self._options.fill_rest_seconds)
 
@@ -431,20 +435,21 @@ class Wal:
 
     @property
     def end_due(self) -> bool:
-        """Tell whether `note_end` has something to note: a write was completed since."""
+        """Tell whether a write has completed since the last `note_end`."""
         noted = self._end_file.end if self._end_file is not None else None
         return noted is not None and noted.batch < self._batch and self._failure is None
 
     def note_end(self, lost: Index = 0) -> None:
-        """Note durably how far the log reaches, so that a loss behind that is noticed (rule W5).
+        """Durably record the end of the log, so that a later loss of its tail is detected (rule W5).
 
         `lost` names an entry that this node had acknowledged and lacks, if a leader has found one. In a
-        worker thread, beside everything else. Raises StorageError; the log refuses everything afterwards.
+        worker thread, concurrently with all other calls. Raises StorageError; the log refuses everything
+        afterwards.
         """
         self._check()
         assert self._end_file is not None
         try:
-            # A batch counts before its segment does, or after; a bound for each of them is all that is said.
+            # The two numbers may be read at different moments; each is a valid lower bound by itself.
             self._end_file.note(LogEnd(self._sequence, self._batch, lost))
         except BaseException as error:
             self._failure = self._failure or str(error)
@@ -455,8 +460,8 @@ class Wal:
     def read(self, first: Index, last: Index, bytes_max: int) -> list[Entry]:
         """Read entries back, from `first` on, at most to `last` and within `bytes_max` bytes, at least one.
 
-        In a worker thread, beside everything else. Fewer may come, because they lie in several files. None
-        come when `first` is not in the log any more: it was overwritten or compacted since the caller asked.
+        In a worker thread, concurrently with all other calls. The result stops at a segment boundary. It is
+        empty when `first` is not in the log any more: it was overwritten or compacted since the caller asked.
         Raises DataError when the bytes are not what was written there.
         """
         self._check()

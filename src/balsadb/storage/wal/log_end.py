@@ -1,15 +1,15 @@
-"""How far the log certainly reached, kept in a file beside it (rule W5).
+"""The `END` file: a durable lower bound for the end of the log (rule W5).
 
 The newest segment deleted, or the newest batches read back as zeros, leave a log that looks like one that
 ended earlier. The node would start with an older log and an older vote than it had. So a lower bound for the
-end of the log lies in a file of its own, `END`, and a log that ends before it is damaged. The bound is raised
+end of the log lies in a file of its own, `END`, and a log that ends before it is corrupt. The bound is raised
 
 * before the first batch of a new segment is written, so that no segment can vanish unnoticed;
-* soon after each write, beside the writes and not as a part of them: a few times a second at most;
+* soon after each write, asynchronously: a few times a second at most;
 * at a clean stop, so that nothing can be lost unnoticed while a node is down.
 
-It is never ahead of what is durable. The file has two sectors, which are written in turn: a write that is
-torn leaves the bound before it.
+It is never ahead of what is durable. The file has two sectors, which are written alternately, so that a torn
+write leaves the previous bound intact.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
     """A lower bound for the end of a log."""
 
     sequence: int = 0
-    """Of the newest segment that certainly was there; 0 before the first."""
+    """Sequence number of the newest segment known to have existed; 0 before the first."""
     batch: int = 0
     """Number of the newest batch that certainly is on disk."""
     lost: int = 0
@@ -48,7 +48,7 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
     known. Such a node never starts again."""
 
     def joined(self, other: LogEnd) -> LogEnd:
-        """Return the bound that says what both say."""
+        """Return the field-wise maximum of two bounds."""
         return LogEnd(
             max(self.sequence, other.sequence), max(self.batch, other.batch), max(self.lost, other.lost)
         )
@@ -61,7 +61,7 @@ def encode_end(store_id: bytes, number: int, end: LogEnd) -> bytes:
 
 
 def decode_end(path: str, data: bytes, store_id: bytes) -> tuple[int, LogEnd]:
-    """Return number and bound of the newer sector of the file at `path`. Raises DataError on any doubt."""
+    """Return number and bound of the newer sector of the file at `path`. Raises DataError if invalid."""
     if len(data) != FILE_BYTES:
         raise DataError(path, min(len(data), FILE_BYTES), f"the file has {len(data)} bytes", REPLACE)
     found = [_decode_sector(path, data[at : at + SECTOR_BYTES]) for at in (0, SECTOR_BYTES)]
@@ -125,7 +125,7 @@ class EndFile:
         self._file: File | None = None
         self._number = 0
         self.end: LogEnd | None = None
-        """As on disk; None when there is no file."""
+        """The bound that is on disk; None if there is no file."""
         if files.exists(self._path):
             self._file = files.open(self._path)
             try:
@@ -153,7 +153,7 @@ class EndFile:
             self.end = end
 
     def close(self) -> None:
-        """Close the file; a note that is under way is finished first."""
+        """Close the file, after a write in progress has finished."""
         with self._lock:
             self._closed = True
             if self._file is not None:

@@ -1,4 +1,4 @@
-"""Where the log begins, as the log itself says it."""
+"""The log's own record of where it begins."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from balsadb.raft.types import Index, Term
 
 
 class CompactionMark(msgspec.Struct, frozen=True, gc=False):
-    """The log up to here is dropped, because a durable state has it (rule C4)."""
+    """The last compacted entry: the log up to here is covered by a durable checkpoint (rule C4)."""
 
     index: Index = 0
     term: Term = 0

@@ -61,7 +61,7 @@ BATCH_HEADER_BYTES: Final = FRAME.size + _BATCH.size
 
 ZERO_SECTOR: Final = bytes(SECTOR_BYTES)
 FILLS: Final = tuple(b"\xff" * length for length in range(SECTOR_BYTES + 1))
-"""What stands between the end of the last record and the end of the sector."""
+"""The padding between the last record and the end of the sector, by length."""
 
 _ZERO_RUN: Final = bytes(SECTOR_BYTES // 2)
 """A batch without such a run has no sector of zeros, wherever its sectors begin."""
@@ -82,13 +82,12 @@ class BatchHeader(NamedTuple):
 
 
 class SegmentHeader(NamedTuple):
-    """The first sector of a segment: its writer, its place in the log, and the hard state in force (rule
-    W2)."""
+    """The first sector of a segment: store id, position in the log, and current hard state (rule W2)."""
 
     store_id: bytes
     sequence: int
     first_index: Index
-    """Index of the first entry that its maker was about to write to it."""
+    """Index of the first entry that was about to be written when the segment was created."""
     length: int
     """Bytes of the file."""
     batch: int
@@ -119,7 +118,7 @@ class SegmentHeader(NamedTuple):
 
 
 class UnknownVersion(Exception):
-    """A sound segment header of a version that this program does not know."""
+    """A valid segment header of a version that this program does not know."""
 
     def __init__(self, version: int) -> None:
         self.version = version
@@ -127,7 +126,7 @@ class UnknownVersion(Exception):
 
 
 def decode_segment_header(data: bytes) -> SegmentHeader | None:
-    """Return the header that a segment begins with; None when it is damaged. Raises UnknownVersion."""
+    """Return the header that a segment begins with; None when it is corrupt. Raises UnknownVersion."""
     if len(data) < SECTOR_BYTES:
         return None
     length, checksum = FRAME.unpack_from(data)
@@ -161,7 +160,7 @@ class Codec:
         return self._record(_HARD_STATE.pack(RECORD_HARD_STATE, state.term, state.vote, state.commit))
 
     def compaction(self, mark: CompactionMark, *, keep: bool) -> bytes:
-        """Return the record of a compaction mark. With `keep` the entries behind it continue it (rule C4)."""
+        """Encode a compaction mark. With `keep`, the entries after it remain part of the log (rule C4)."""
         return self._record(_COMPACTION.pack(RECORD_COMPACTION, mark.index, mark.term, keep))
 
     def batch(self, number: int, records: list[bytes]) -> tuple[list[bytes], int]:
@@ -179,7 +178,7 @@ class Codec:
         return [header, content, fill], length
 
     def decode_batch_header(self, data: bytes, at: int) -> BatchHeader | None:
-        """Return the batch header at `at`, or None when there is no sound one."""
+        """Return the batch header at `at`, or None when there is no valid one."""
         body = data[at + FRAME.size : at + BATCH_HEADER_BYTES]
         if len(body) != _BATCH.size or body[0] != RECORD_BATCH:
             return None
@@ -199,7 +198,7 @@ class Codec:
 
 
 def decode_hard_state(body: bytes) -> HardState | None:
-    """Return the hard state in a sound record's body, or None when its length is wrong."""
+    """Return the hard state in a valid record's body, or None when its length is wrong."""
     if len(body) != _HARD_STATE.size:
         return None
     _, term, vote, commit = _HARD_STATE.unpack(body)
@@ -207,7 +206,7 @@ def decode_hard_state(body: bytes) -> HardState | None:
 
 
 def decode_compaction(body: bytes) -> tuple[CompactionMark, bool] | None:
-    """Return the mark in a sound record's body and whether the log goes on behind it; None: wrong length."""
+    """Return a valid record's compaction mark and `keep` flag, or None if its length is wrong."""
     if len(body) != _COMPACTION.size:
         return None
     _, index, term, keep = _COMPACTION.unpack(body)

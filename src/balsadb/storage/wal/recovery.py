@@ -2,29 +2,29 @@
 
 One write is in flight at a time, into zeros, and a segment is made only when everything before it is synced.
 So a crash can leave at most the newest batch incomplete, with any set of its sectors missing, and a missing
-sector is a sector of zeros. Everything else that is wrong is damage, and a node with a damaged log must not
-guess: it may have acknowledged what it can no longer read.
+sector is a sector of zeros. Everything else that is wrong is corruption, and a node with a corrupt log must
+not guess: it may have acknowledged what it can no longer read.
 
 Where batch `n` should begin, at a sector of a segment, this is decided, from top to bottom:
 
     segment  header of n        what else is there               verdict
     -------  -----------------  -------------------------------  -----------------------------------------
     any      zeros              zeros up to the end              END, nothing more is here
-    any      sound, number n    all records and the fill sound   TAKE the batch, go on behind it
-    older    anything else                                       DAMAGE
-    newest   sound, not n       or longer than the segment       DAMAGE
-    newest   sound              something behind the batch       DAMAGE, in an older batch
-    newest   sound              sectors are missing              TORN
-    newest   sound              no sector is missing             DAMAGE
-    newest   a sector of zeros  a later batch's header behind    DAMAGE, in an older batch
-    newest   a sector of zeros  no later header behind           TORN
-    newest   bytes, not sound   nothing behind the header        TORN (a file system that cut the write short)
-    newest   bytes, not sound   something behind it              DAMAGE
+    any      valid, number n    all records and the fill valid   TAKE the batch, continue after it
+    older    anything else                                       CORRUPT
+    newest   valid, not n       or longer than the segment       CORRUPT
+    newest   valid              something after the batch        CORRUPT, in an older batch
+    newest   valid              sectors are missing              TORN
+    newest   valid              no sector is missing             CORRUPT
+    newest   a sector of zeros  a later batch's header follows   CORRUPT, in an older batch
+    newest   a sector of zeros  no later header follows          TORN
+    newest   bytes, not valid   nothing after the header         TORN (a file system that cut the write short)
+    newest   bytes, not valid   something after it               CORRUPT
 
 "Sectors are missing" is exact: the header says how many sectors of the batch are zeros by their content, and
-the last byte of a batch is never zero. A torn batch was never acknowledged; it is dropped as a whole, and
-its bytes are zeroed before anything else is written. After the last segment one more row: a log that ends
-below the recorded commit index is DAMAGE, whatever was torn.
+the last byte of a batch is never zero. A torn batch was never acknowledged; it is dropped as a whole, and its
+bytes are zeroed before anything else is written. After the last segment one more row: a log that ends below
+the recorded commit index is CORRUPT, whatever was torn.
 """
 
 from __future__ import annotations
@@ -65,19 +65,19 @@ _KIND_MAX = max(EntryKind)
 
 
 class _Scanned:
-    """The records of one batch, checked but not yet believed."""
+    """The records of one batch, checksummed but not yet replayed."""
 
     __slots__ = ("bad", "extras", "heads", "lengths", "offsets", "standing")
 
     def __init__(self) -> None:
         self.bad: int | None = None
-        """Offset of the first record that is not sound."""
+        """Offset of the first invalid record."""
         self.offsets = array("I")
         self.lengths = array("I")
         self.heads: list[tuple[int, Term, Index, Millis, int]] = []
         """Record kind, term, index, time, entry kind of each entry."""
         self.standing: list[bytes] = []
-        """Entries that count before they are applied: members and appliers."""
+        """Entries that take effect before they are applied: configurations and appliers."""
         self.extras: list[tuple[int, bytes]] = []
         """Offset and body of the other records."""
 
@@ -100,7 +100,7 @@ class Replay:
         self.newest_batch: tuple[int, int] | None = None
         """Start and stop of the last batch in the newest segment."""
         self.torn = False
-        """The newest batch was torn: what lies behind `end` in the newest segment must be zeroed."""
+        """True if the newest batch was torn, so that the newest segment must be zeroed from `end` on."""
         self._codec = Codec(store_id)
         self._terms: list[tuple[Index, Term]] = []
         self._standing: list[Entry] = []
@@ -112,7 +112,7 @@ class Replay:
 
     @property
     def terms(self) -> tuple[tuple[Index, Term], ...]:
-        """Runs of equal terms so far: (first index, term), ascending; of the mark's entry, too."""
+        """Runs of equal terms as ascending (first index, term), including the last compacted entry."""
         return tuple(self._terms)
 
     # --------------------------------------------------------------------------- one segment
@@ -161,7 +161,7 @@ class Replay:
             raise self._damage(0, "the segment's header contradicts the hard state before it")
 
     def _end(self, data: bytes, at: int, newest: bool) -> None:
-        """Decide where no sound batch header stands."""
+        """Classify a position without a valid batch header: end of the log, torn write or corruption."""
         if records.is_zero(data, at):
             return
         problem = f"batch {self.batch + 1} has no sound header and is not the end of the log"
@@ -175,7 +175,7 @@ class Replay:
         self.torn = True
 
     def _later_batch(self, data: bytes, at: int) -> bool:
-        """Tell whether a batch that can only have been written after this one stands behind `at`."""
+        """Tell whether a batch with a higher number than the expected one follows `at`."""
         for later in range(at + SECTOR_BYTES, len(data), SECTOR_BYTES):
             header = self._codec.decode_batch_header(data, later)
             if header is not None and header.number > self.batch + 1:
@@ -183,7 +183,7 @@ class Replay:
         return False
 
     def _bad_batch(self, data: bytes, at: int, batch: BatchHeader, bad: int, newest: bool) -> None:
-        """Decide on a batch with a sound header and a record, at `bad`, that is not."""
+        """Classify a batch with a valid header and an invalid record at `bad`: torn or corrupt."""
         stop = at + batch.length
         problem = f"batch {batch.number}, which begins at offset {at}, has a damaged record"
         if not newest or not records.is_zero(data, stop):
@@ -196,7 +196,7 @@ class Replay:
     # --------------------------------------------------------------------------- one batch
 
     def _take(self, scanned: _Scanned) -> None:
-        """Let a sound batch count."""
+        """Replay a valid batch."""
         if scanned.heads:
             self._take_entries(scanned)
         for offset, body in scanned.extras:
@@ -214,8 +214,8 @@ class Replay:
         first = heads[0][2]
         expected = self.index.last_index + 1
         if self._floating and first < expected:
-            # The maker of the oldest segment meant to begin at its header's index, was stopped, and came
-            # back to overwrite a suffix that had begun in a segment that is compacted by now.
+            # The oldest segment was created for its header's index. After a restart the node then overwrote a
+            # suffix that began in an earlier segment, which has since been compacted.
             self.index.reset(first)
             expected = first
         self._floating = False
@@ -248,10 +248,10 @@ class Replay:
             self._standing.pop()
 
     def _take_mark(self, offset: int, mark: CompactionMark, keep: bool) -> None:
-        """Let a compaction count: the entries up to it are no longer part of the log (rule C4).
+        """Replay a compaction mark: the entries up to it are no longer part of the log (rule C4).
 
-        Whether the entries behind it continue it is said by the record and not found out here: the segment
-        with the marked entry itself may be gone by now.
+        The record says whether the entries after it are kept. That can't be derived here, because the segment
+        with the marked entry may be gone.
         """
         index = self.index
         contradicts = mark.index < self.mark.index
@@ -265,7 +265,7 @@ class Replay:
             self._terms, self._standing = [], []
             index.reset(mark.index + 1)
             self._floating = False
-        # Where the segment with the marked entry is gone, the entries behind it began a run of their own.
+        # If the marked entry's segment is gone, the entries after it started a separate run.
         behind = [run for run in self._terms if run[0] > mark.index]
         self._terms = [(mark.index, mark.term), *behind[behind[:1] == [(mark.index + 1, mark.term)] :]]
         self._standing = [entry for entry in self._standing if entry.index > mark.index]
@@ -302,8 +302,7 @@ class Replay:
 
 
 def in_force(state: HardState, term: Term) -> HardState:
-    """Return the hard state after an entry of `term`: a term that is known only from an entry has no vote
-    (W2)."""
+    """Return the hard state after an entry of `term`; a term learned from an entry has no vote (W2)."""
     return state if term <= state.term else HardState(term, NO_NODE, state.commit)
 
 

@@ -1,12 +1,12 @@
-"""The files of the log: their names, and making them.
+"""Names and creates the segment files of the log.
 
 A segment is a file of fixed length that is filled with zeros before it is used: a sync of a write into
 blocks that were written before changes nothing but those blocks, and costs less than one that also has to
 record a new length or newly used blocks. It is made under a temporary name, synced, given its header, synced,
 renamed, and its directory synced. So whatever has the name of a segment is whole (rule W3).
 
-For the disk the zeros are one more copy of everything. Where writes are large, or the log waits for the file,
-its room is only reserved, which reads as zeros, too.
+Zero-filling doubles the bytes written. So when writes are large, or the log is waiting for the file, it is
+only preallocated, which also reads as zeros.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from balsadb.storage.io.files import File, Files
 from balsadb.storage.wal.records import SegmentHeader
 
 FILL_BYTES = 1 << 18
-"""Zeros are written and synced in such steps, so that the log's own syncs never wait long behind them."""
+"""Zeros are written and synced in steps of this size, so that WAL syncs never queue for long."""
 
 _NAME = re.compile(r"(\d{10})-(\d{20})\.wal")
 _SUFFIX = ".wal"
@@ -64,14 +64,13 @@ def write_zeros(file: File, start: int, stop: int) -> None:
 
 
 class SegmentMaker:
-    """Makes segments, one of them ahead of need. Its methods may be called from any thread."""
+    """Creates segments, and keeps one spare file ready. Its methods may be called from any thread."""
 
     def __init__(self, files: Files, directory: str) -> None:
         self._files = files
         self._directory = directory
         self._lock = threading.Lock()
-        """Held while a file is being filled: a caller that needs a segment meanwhile waits only for that
-        one."""
+        """Held while a file is being filled; a caller that needs a segment waits for that file."""
         self._spare: tuple[File, int] | None = None
         self._hurry = False
         """True while the log waits for the file that is being made."""
@@ -79,16 +78,16 @@ class SegmentMaker:
 
     @property
     def has_spare(self) -> bool:
-        """Tell whether a filled file lies ready."""
+        """Tell whether a spare file is ready."""
         return self._spare is not None
 
     def prepare(
         self, length: int, rest: Callable[[float], None] | None = None, large_writes: bool = False
     ) -> None:
-        """Make a file of `length` bytes ahead of need, unless one lies ready. Raises StorageError.
+        """Create a spare file of `length` bytes, unless there is one. Raises StorageError.
 
-        It is filled with zeros unless it is for large writes. After each step `rest` is told what part of the
-        file is filled, and may let the disk be for a while.
+        It is filled with zeros unless it is for large writes. After each step `rest` is called with the
+        fraction that is filled, and may sleep to throttle the work.
         """
         with self._lock:
             if self._spare is None and not self._closed:
