@@ -142,8 +142,8 @@ def test_what_is_under_way_is_told_in_sentences(shared_cluster, opened):
     expect(doing).to_contain_text(
         "adding node 4, removing node 2; the new nodes are catching up.", timeout=SOON_MS
     )
-    expect(doing).to_contain_text("Sending the state to node 4: 1.0 MiB of 4.0 MiB.")
-    expect(doing).to_contain_text("Receiving the state: 512 B of 2.0 KiB.")
+    expect(doing).to_contain_text("Sending a snapshot to node 4: 1.0 MiB of 4.0 MiB.")
+    expect(doing).to_contain_text("Receiving a snapshot: 512 B of 2.0 KiB.")
 
 
 @pytest.mark.parametrize(
@@ -189,7 +189,7 @@ def test_failed_commands_differing_states_and_backups_are_in_the_headline(
 def test_a_majority_without_a_leader_elects_one(shared_cluster, opened):
     status = status_of(shared_cluster.nodes[1]) | {"leader": 0}
     page = opened(shared_cluster.nodes[1], events=events_of(status))
-    expect(page.locator("#headline")).to_contain_text("an election is under way", timeout=SOON_MS)
+    expect(page.locator("#headline")).to_contain_text("an election is in progress", timeout=SOON_MS)
 
 
 def test_without_a_leader_the_page_says_so(opened):

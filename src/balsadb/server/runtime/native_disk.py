@@ -23,7 +23,7 @@ COPIED_BYTES_MAX: Final = 256 * 1024
 """The loop copies no more than this for the thread, which takes it some ten microseconds."""
 NICE: Final = -15
 """The thread's priority, where the system allows it. It wakes three times for each write, and hardly works;
-on a busy machine it would wait for a processor each time."""
+on a busy machine it would wait for a CPU each time."""
 _REQUEST: Final = struct.Struct("qqq")
 """Descriptor, offset and length, as `struct request` has them."""
 _REQUEST_BYTES: Final = _REQUEST.size

@@ -1,4 +1,4 @@
-// What makes a node work: slow commands, clients, big keys. Each is about the node that serves this page.
+// The Activity view: slow commands, clients, hot and big keys of the node that serves this page.
 
 import {byId, bytes, count, make, span, when} from "./dom.js";
 import {addressOf} from "./keys.js";
@@ -8,7 +8,7 @@ import {split} from "./words.js";
 const SLOW_SHOWN = 25, CLIENTS_SHOWN = 100, BIG_SHOWN = 20, SCAN_COUNT = 300, LISTEN_SECONDS = 3, LINE_MAX = 300;
 let looking = 0;
 
-/** Make a table; a head that begins with ">" stands over numbers. */
+/** Make a table; a heading that begins with ">" marks a numeric column. */
 function table(heads, rows, none) {
   if (!rows.length) return make("p", "quiet", none);
   return make("table", "rows", make("thead", "", make("tr", "", ...heads.map((head) => head[0] === ">" ? make("th", "number", head.slice(1)) : make("th", "", head)))), make("tbody", "", ...rows));
@@ -22,11 +22,11 @@ function panel(title, id, ...actions) {
   const content = make("div");
   content.id = id;
   const box = make("section", "card", make("div", "tools", make("h2", "", title), ...actions), content);
-  box.tabIndex = 0;  // on a phone its table is wider than the page, and keys move it
+  box.tabIndex = 0;  // on a phone the table is wider than the page; let the keyboard scroll it
   box.setAttribute("aria-label", title);
   return box;
 }
-/** Do something for a panel, or say in it why that is not possible: a user may do one thing and not another. */
+/** Run a panel's action and show any error in that panel, since a user may lack the permission for just one. */
 async function attempt(id, does) {
   try {
     await does();
@@ -59,7 +59,7 @@ async function clients() {
     table(["Address", "Name", "User", "Last command", ">Idle", ">Memory"], rows, ""));
 }
 
-/** Look at all keys of the chosen database, page by page, until that is done or the button is pressed again. */
+/** Scan the selected database for the biggest keys, until it is done, stopped or restarted. */
 async function big() {
   const turn = ++looking;
   let cursor = "0", seen = 0, biggest = [];
@@ -80,7 +80,7 @@ async function big() {
   } while (cursor !== "0");
 }
 
-/** Listen to all commands for some seconds, and count the keys in them. */
+/** Run MONITOR for a few seconds, and count how often each key is used. */
 async function hot() {
   byId("hot").replaceChildren(make("p", "quiet", `Listening for ${LISTEN_SECONDS} seconds…`));
   const [first, ...heard] = await run([["MONITOR"]], 0, LISTEN_SECONDS);

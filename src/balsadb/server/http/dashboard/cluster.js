@@ -1,4 +1,4 @@
-// Members and what changes them, and a backup.
+// The Cluster view: members, membership changes and backup download.
 
 import {byId, make} from "./dom.js";
 import {allow, card, offer} from "./members.js";
@@ -16,13 +16,13 @@ const command = (text) => {
   });
   // An element for each word, so that no line ends in the middle of a flag.
   const words = text.split(" ").flatMap((word) => [" ", make("span", "", word)]).slice(1);
-  // Browsers give pages the clipboard only over TLS and on this machine.
+  // Browsers expose the clipboard only over HTTPS and on localhost.
   return make("div", "command", make("code", "", ...words), ...(navigator.clipboard ? [copy] : []));
 };
 
 function show() {
   const {members, leader, id, removed} = latest, servers = members.map((member) => member.client_address).filter(Boolean).join(",");
-  // The node that is talked about is one that does not answer, if there is one.
+  // The example commands name an unreachable node, if there is one.
   const lost = members.find((member) => member.id !== id && (member.silent_ms === null || member.silent_ms > SILENT_MS)) || members[members.length - 1];
   const facts = JSON.stringify([members.map((member) => [member.id, member.role, member.client_address, member.peer_address]), leader, lost.id]);
   if (facts === before) return;

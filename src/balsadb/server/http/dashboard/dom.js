@@ -1,4 +1,4 @@
-// Elements and texts. What people and nodes have written is only ever set as text.
+// DOM and formatting helpers. Untrusted strings are only ever inserted as text nodes.
 
 export const byId = (id) => document.getElementById(id);
 

@@ -1,4 +1,4 @@
-// JSON laid out and packed, token by token: numbers and strings stay as they are written.
+// Formats and minifies JSON token by token, so that numbers and strings stay exactly as written.
 
 const DEPTH_MAX = 50;
 const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;

@@ -1,4 +1,4 @@
-// The keys of a database, by prefix and type, and next to them the value of one.
+// The Keys view: a database's keys, filtered by prefix and type, and the value of the selected one.
 
 import {byId, bytes, count, make, span} from "./dom.js";
 import {Refused, ask, binary, run, settings, shown} from "./redis.js";
@@ -10,9 +10,9 @@ export const NAMES = {zset: "sorted set"};
 
 let cursor = "0", found = new Map(), search = 0, built = false, editable = true, bySize = false;
 
-/** Return the address of a key on this page. */
+/** Return the URL fragment of a key on this page. */
 export const addressOf = (key) => `#keys/${settings.database}/${encodeURIComponent(key)}`;
-/** Return a pattern for keys that begin so; one that is a pattern already stays. */
+/** Turn a prefix into a glob pattern; input that is already a pattern is kept. */
 export const patternOf = (typed) => /[*?[]/.test(typed) ? binary(typed) : binary(typed.replace(/\\/g, "\\\\")) + "*";
 
 function option(value, label = value) {
@@ -20,7 +20,7 @@ function option(value, label = value) {
   one.value = value;
   return one;
 }
-/** Return the head of a column by which the keys that are listed can be sorted. */
+/** Return a column heading that sorts the listed keys when clicked. */
 function sorter(text, style, sizes) {
   const button = make("button", "sort", text), head = make("th", style, button);
   const note = () => head.setAttribute("aria-sort", sizes ? "descending" : "ascending");
@@ -73,7 +73,7 @@ async function find() {
   await go_on();
 }
 
-/** Look until some keys are there, but not for long: few of very many keys may match. */
+/** Scan until enough keys are found or time is up, since few of many keys may match. */
 async function go_on() {
   const turn = ++search, until = performance.now() + SEARCH_MS, fresh = [];
   const type = byId("type").value, match = patternOf(byId("pattern").value);
@@ -152,7 +152,7 @@ export const keys = {
   },
 };
 
-/** Bring the row of a key up to date, or take it away. */
+/** Update a key's row, or remove it if the key is gone. */
 export async function refresh(key) {
   if (!built) return;
   found.set(key, null);

@@ -1,4 +1,4 @@
-// Which view is shown, and for whom.
+// Routing between the views, and login.
 
 import {activity} from "./activity.js";
 import {cluster} from "./cluster.js";
@@ -64,11 +64,11 @@ byId("login").querySelector("form").addEventListener("submit", async (event) => 
   }
 });
 
-// What a view did not catch: the session has ended, or there is a fault in it, which the console shows.
+// An expired session reloads the page. Other uncaught errors are bugs, and show in the browser's console.
 addEventListener("unhandledrejection", (event) => {
   if (!(event.reason instanceof LoggedOut)) return;
   event.preventDefault();
-  location.reload();  // nothing of one user stays for the next
+  location.reload();  // no data of one user may remain for the next
 });
 addEventListener("hashchange", go);
 follow((status) => { for (const view of Object.values(VIEWS)) if (view.told) view.told(status); });

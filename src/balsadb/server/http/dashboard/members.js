@@ -65,7 +65,7 @@ export function allow(changes) {
   arrange();
 }
 
-/** Offer the present members, and an id that none has had. What is chosen or typed stays. */
+/** Fill the form with the current members and an unused id, keeping the user's input. */
 export function offer(members, free) {
   const chosen = leaving.value;
   leaving.replaceChildren(new Option("choose", ""), ...members.map(({id}) => new Option(`Node ${id}`, id, false, String(id) === chosen)));

@@ -5,7 +5,7 @@
 
 const REPLY_PIECE = 8192;
 
-/** What the node refuses, in its own words. */
+/** An error reply or HTTP error of the node, with its message. */
 export class Refused extends Error {}
 /** The session has ended, or there was none. */
 export class LoggedOut extends Error {}

@@ -1,11 +1,11 @@
-// A command line. Completion offers commands, their words, and keys.
+// The Commands view: a command line that completes commands, keywords and keys.
 
 import {byId, make} from "./dom.js";
 import {Refused, Status, TooLong, binary, roughly, run, settings, shown} from "./redis.js";
 import {split} from "./words.js";
 
 const LINES_MAX = 200, OFFERED_MAX = 12, ELEMENTS_MAX = 500, HISTORY_MAX = 200;
-/** These go on for as long as a connection lives, which is one line here. */
+/** Commands that need a persistent connection; here each line gets a new one. */
 const LASTING = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR", "WATCH", "CLIENT TRACKING"];
 
 let commands = null, history = [], position = 0, queued = null, asked = 0;
@@ -99,7 +99,7 @@ async function answer(words) {
 
 // ------------------------------------------------------------------------------------------ completion
 
-/** Offer what the last word may become, and say what the command does. */
+/** Show completions of the last word, and the command's syntax. */
 async function offer(input) {
   const turn = ++asked, typed = input.value, words = typed.split(/\s+/), last = words[words.length - 1];
   const command = (commands || []).find(([name]) => name === words[0].toUpperCase());

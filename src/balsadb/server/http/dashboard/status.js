@@ -1,11 +1,12 @@
-// The state of the cluster as this node sees it, once a second.
+// The Status view: the cluster as this node sees it, updated once a second.
 
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, SAMPLES_MAX = 300, WINDOW_MIN = 100, RECENT_MS = 600000;
 const SVG = "http://www.w3.org/2000/svg";
 const shown = {};
-function known(part, ...facts) {  // what has not changed stays, with what people have marked in it or hear of it
+// Skip redrawing unchanged parts, to keep text selections and not disturb screen readers.
+function known(part, ...facts) { 
   const text = JSON.stringify(facts), before = shown[part];
   shown[part] = text;
   return before === text;
@@ -58,7 +59,7 @@ function faults(status) {
   return found;
 }
 
-/** Return the same of the backups that the cluster makes by itself. */
+/** Return the status of scheduled backups, as [level, sentence]. */
 function backups(status) {
   const age = status.cluster_backup_age_ms, limit = status.backup_age_limit_ms, found = [];
   // In minutes: a screen reader reads the headline out whenever it changes.
@@ -82,7 +83,7 @@ function headline(status) {
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   const head = status.leader === 0 && answering < needed
     ? `There is no majority: ${answering} of ${status.voters.length} voters ${answering === 1 ? "answers" : "answer"}, and ${needed} are needed.`
-    : status.leader === 0 ? "No leader is known: an election is under way."
+    : status.leader === 0 ? "No leader is known: an election is in progress."
     : !led ? `Node ${status.leader} led last and does not answer.` : `Node ${status.leader} leads in term ${status.term}.`;
   const rest = silent.length ? ` ${there} of ${status.members.length} nodes are there; ${names(silent)} ${silent.length === 1 ? "does" : "do"} not answer.`
     : status.members.length === 1 ? " It is the only node." : ` All ${status.members.length} nodes are there.`;
@@ -134,7 +135,7 @@ function curve(title, unit, now, keys, help) {
   for (const key of keys) {
     let points = [];
     const flush = () => {
-      // A second between two without writes is a dot.
+      // An isolated sample is drawn as a dot.
       if (points.length === 1) figure.append(drawing("polyline", {points: `${points[0]} ${points[0]}`}, key.style + " alone"));
       else if (points.length) figure.append(drawing("polyline", {points: points.join(" ")}, key.style));
       points = [];
@@ -158,9 +159,9 @@ function curves(status) {
   byId("curves").replaceChildren(
     curve("Commands that arrived at this node", "/s", rate, [{field: "commands_per_second", style: ""}], ""),
     curve("Time to commit", "ms", millis(ms(status.commit_p99_us)), [
-      {field: "commit_p99_ms", style: "", label: "99 of 100"}, {field: "commit_p50_ms", style: "second", label: "half"},
-    ], " for 99 of 100 in the last minute"),
-    curve("Disk sync of this node", "ms", millis(ms(status.sync_p99_us)), [{field: "sync_p99_ms", style: ""}], " for 99 of 100 in the last minute"));
+      {field: "commit_p99_ms", style: "", label: "p99"}, {field: "commit_p50_ms", style: "second", label: "p50"},
+    ], ", p99 of the last minute"),
+    curve("Disk sync of this node", "ms", millis(ms(status.sync_p99_us)), [{field: "sync_p99_ms", style: ""}], ", p99 of the last minute"));
 }
 
 function doing(status) {
@@ -173,10 +174,10 @@ function doing(status) {
     lines.push(`Members: ${parts.join(", ") || "a change"}; ${status.change.step}.`);
   }
   for (const learner of status.learners) if (!status.change || !status.change.adding.includes(learner)) lines.push(`Node ${learner} learns and does not vote.`);
-  for (const move of status.transfers) lines.push(`Sending the state to node ${move.to}: ${bytes(move.sent_bytes)} of ${bytes(move.total_bytes)}.`);
-  if (status.receiving) lines.push(`Receiving the state: ${bytes(status.receiving.received_bytes)} of ${bytes(status.receiving.total_bytes)}.`);
+  for (const move of status.transfers) lines.push(`Sending a snapshot to node ${move.to}: ${bytes(move.sent_bytes)} of ${bytes(move.total_bytes)}.`);
+  if (status.receiving) lines.push(`Receiving a snapshot: ${bytes(status.receiving.received_bytes)} of ${bytes(status.receiving.total_bytes)}.`);
   if (status.loading) lines.push("Replaying the log.");
-  byId("doing").replaceChildren(...(lines.length ? lines.map((line) => make("p", "", line)) : [make("p", "quiet", "Nothing: no change of members, no transfer of the state.")]));
+  byId("doing").replaceChildren(...(lines.length ? lines.map((line) => make("p", "", line)) : [make("p", "quiet", "Nothing: no membership change, no snapshot transfer.")]));
 }
 function figures(status) {
   const waiting = Object.values(status.queues).reduce((sum, value) => sum + value, 0);
@@ -240,6 +241,7 @@ function connect(tell) {
     tell(latest);
   });
   source.addEventListener("error", () => {
-    if (source.readyState === EventSource.CLOSED) setTimeout(connect, 2000, tell);  // it gives up when it was refused
+    // EventSource does not retry after an HTTP error.
+    if (source.readyState === EventSource.CLOSED) setTimeout(connect, 2000, tell); 
   });
 }

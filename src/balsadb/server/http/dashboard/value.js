@@ -7,7 +7,7 @@ import {Refused, TooLong, ask, binary, good, hex, roughly, run, shown, text, unh
 
 const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, HEX_LINE = 16, SEARCH_MS = 1500;
 
-// The place of an element may have moved since it was read: nothing is done then.
+// A list element's index may have changed since it was read; these scripts then do nothing.
 const AT_PLACE = "if redis.call('LINDEX', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ";
 const SET_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) return 1";
 const REMOVE_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) redis.call('LREM', KEYS[1], 1, ARGV[3]) return 1";
@@ -27,7 +27,7 @@ const COLLECTIONS = {
     remove: (key, [field]) => ["HDEL", key, field],
   },
   list: {
-    size: "LLEN", columns: ["Place", "Value"], adds: ["Value"], edits: 1,
+    size: "LLEN", columns: ["Index", "Value"], adds: ["Value"], edits: 1,
     async page(key, at, size) {
       const first = at || 0, found = await ask("LRANGE", key, first, first + size - 1);
       return {rows: found.map((value, place) => [String(first + place), value]), next: found.length < size ? null : first + size};
@@ -70,7 +70,7 @@ const COLLECTIONS = {
   },
 };
 
-let opened = 0;  // counts, so that an answer that comes late is not shown
+let opened = 0;  // generation counter, so that a late reply is not shown
 let editable = true;
 
 const button = (label, does, name = "") => {
@@ -80,7 +80,7 @@ const button = (label, does, name = "") => {
   return one;
 };
 
-/** Do something, and say in `place` why it could not be done. */
+/** Run an action, and show any error in the element `place`. */
 async function attempt(place, does) {
   place.textContent = "";
   try {
@@ -176,12 +176,12 @@ function tools(key, ttl, problem) {
   });
   const change = (...command) => () => attempt(problem, async () => { await ask(...command); await again(key); });
   const row = make("div", "tools", button("Reload", () => again(key)), expire);
-  if (ttl >= 0) row.append(button("Keep for ever", change("PERSIST", key)));
+  if (ttl >= 0) row.append(button("Keep forever", change("PERSIST", key)));
   row.append(button("Delete", () => { if (confirm(`Delete the key ${shown(key)}?`)) change("DEL", key)(); }, "danger"));
   return row;
 }
 
-/** Let one choose the type of a new key, and give its first element. */
+/** Return the controls that create a key: its type and its first element. */
 function beginnings(key) {
   const box = make("div"), problem = alert();
   const begin = (type) => () => {
@@ -250,7 +250,7 @@ async function showCollection(key, type, body, problem) {
   const rows = make("tbody"), table = make("table", "rows " + type, make("thead", "", make("tr", "", ...kind.columns.map((name) => make("th", "", name)), ...(editable ? [make("td")] : []))), rows);
   const said = make("p", "quiet"), more = button("More", () => attempt(problem, load));
   let at = null, size = PAGE, match = "", turn = 0;
-  /** Read the next page, or with a pattern look on until something is found, but not for long. */
+  /** Read the next page, or with a pattern keep scanning until something matches or time is up. */
   async function load() {
     const own = ++turn, until = performance.now() + SEARCH_MS;
     let page;
@@ -302,7 +302,8 @@ function rowOf(key, kind, cells, problem) {
   };
   const remove = () => attempt(problem, async () => {
     await apply(kind.remove(key, cells));
-    if (kind === COLLECTIONS.list || row.parentNode.children.length === 1) return again(key);  // places have moved
+    // Indexes have shifted.
+    if (kind === COLLECTIONS.list || row.parentNode.children.length === 1) return again(key); 
     row.remove();
     await refresh(key);
   });

@@ -1,4 +1,4 @@
-// A typed line cut into words, with quotes as redis-cli has them.
+// Splits a command line into arguments, with redis-cli's quoting.
 
 const WORD = /\s*((?:[^\s"']+)?)(?:"((?:[^"\\]|\\.)*)"(?=\s|$)|'((?:[^'\\]|\\'|\\(?!'))*)'(?=\s|$))?/ys;
 const CONTROLS = {n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07"};
