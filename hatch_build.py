@@ -12,6 +12,7 @@ is optimized with that profile. It takes about three times as long.
 
 from __future__ import annotations
 
+import ast
 import os
 import shutil
 import subprocess
@@ -104,7 +105,7 @@ HOT = (
 COLD = {
     "kv/apply": "notifications",
     "kv/commands": "acl bitmaps changes cluster connection copy databases define describe dump floats "
-    "functions geo hyperloglog lcs local memory raft sampling sentinel server sort "
+    "functions geo hyperloglog lcs memory raft sampling sentinel server sort "
     "sorted_set_algebra stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes features hash_slots limits",
     "kv/state": "libraries",
@@ -228,6 +229,23 @@ def hot_modules(source: Path) -> list[str]:
     ]
 
 
+def with_summaries(source: str) -> str:
+    """Return a module of commands whose declarations have their handlers' docstrings as `summary`.
+
+    mypyc drops docstrings, and COMMAND DOCS and the shell show these. No line number changes.
+    """
+    lines = source.encode().split(b"\n")
+    for node in ast.parse(source).body:
+        if isinstance(node, ast.FunctionDef):
+            for call in node.decorator_list:
+                if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".command"):
+                    last = call.keywords[-1] if call.keywords else call.args[-1]
+                    row, end = (last.end_lineno or 0) - 1, last.end_col_offset
+                    summary = f", summary={ast.get_docstring(node)!r}".encode()
+                    lines[row] = lines[row][:end] + summary + lines[row][end:]
+    return b"\n".join(lines).decode()
+
+
 def say(text: str) -> None:
     """Report progress. pip shows a build's output only with -v, so it also goes to the terminal."""
     print(f"balsadb: {text}", file=sys.stderr, flush=True)
@@ -248,6 +266,8 @@ def compile_modules(source: Path, home: Path, profile_guided: bool) -> list[Path
     shutil.copytree(source, home / "src", ignore=shutil.ignore_patterns("__pycache__", "*.so"))
     with chdir(home / "src"):
         modules = hot_modules(Path())
+        for path in Path("balsadb/kv/commands").glob("*.py"):
+            path.write_text(with_summaries(path.read_text("utf-8")), "utf-8")
         say(f"translating {len(modules)} modules to C; the whole build takes some minutes")
         options = ["--config-file=", "--ignore-missing-imports", "--follow-imports=silent"]
         level = "2" if profile_guided else "1"  # -O2 takes nearly twice as long

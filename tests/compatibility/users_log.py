@@ -121,12 +121,16 @@ class Log:
                 return [words(pick(choices(PLAIN)))]
 
 
+def _access(command, place: int) -> str:
+    return b" ".join(command.specs[place].access).decode() if place < len(command.specs) else ""
+
+
 def table() -> dict[str, str]:
     """Return what rights go by, of each command and of everything that a right can be about."""
     found = {
         command.name: (
             f"{command.arity} {command.first_key} {command.last_key} {command.step} "
-            f"{b' '.join(command.key_access).decode()}, {b' '.join(command.last_key_access).decode()}, "
+            f"{_access(command, 0)}, {_access(command, 1)}, "
             f"{b'no_auth' in command.flags}"
         )
         for command in COMMANDS.values()

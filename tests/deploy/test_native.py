@@ -46,6 +46,16 @@ def test_every_pattern_of_hot_modules_names_some():
             assert (SOURCE / f"balsadb/{folder}/{name}.py").exists()
 
 
+@pytest.mark.parametrize("name", ["hashes", "strings"])
+def test_commands_keep_their_summaries_without_docstrings(name):
+    module = importlib.import_module(f"balsadb.kv.commands.{name}")
+    source = (SOURCE / f"balsadb/kv/commands/{name}.py").read_text()
+    stripped = {"__name__": module.__name__}
+    exec(compile(hatch_build.with_summaries(source), name, "exec", optimize=2), stripped)
+    assert stripped["COMMANDS"][0].handler.__doc__ is None
+    assert [one.summary for one in stripped["COMMANDS"]] == [one.summary for one in module.COMMANDS]
+
+
 def test_no_interpreted_class_derives_from_a_compiled_one():
     """It could not be instantiated. Exceptions and protocols stay ordinary classes when they are compiled."""
     compiled = {name.removesuffix(".py").replace("/", ".") for name in HOT}

@@ -15,7 +15,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.prefetch import Need, Needs
+from balsadb.kv.apply.prefetch import Needs
+from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.records import Record

@@ -8,7 +8,8 @@ from collections.abc import Callable
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.prefetch import Need, Needs
+from balsadb.kv.apply.prefetch import Needs
+from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES

@@ -63,7 +63,7 @@ def test_every_command_of_the_table_is_drawn_and_succeeds():
 
 def test_a_new_command_needs_only_its_row_of_the_table():
     family = Family("hash")
-    family.add("HNEW", None, -4, "9.0.0", "write", "2:RW update", "depth target [FAST | DEEP level]", "New")
+    family.command("HNEW", -4, "9.0.0", "write", "2:RW update", "depth target [FAST | DEEP level]", "New")
     [command] = family.commands
     generator = CommandGenerator(random.Random(1), (0,))
     calls = [generator.call_of(Form(command, (b"HNEW",), command.syntax)) for _ in range(200)]

@@ -12,7 +12,7 @@ from time import time_ns
 import hiredis
 import pytest
 
-from balsadb.kv.apply.permissions import CATEGORIES
+from balsadb.kv.commands.spec import CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import Caller

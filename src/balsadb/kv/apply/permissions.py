@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from balsadb.kv.commands.spec import Command
+from balsadb.kv.commands.spec import CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
 from balsadb.kv.protocol.features import TYPES, UNSHARED
@@ -17,11 +17,6 @@ from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 
-CATEGORIES: Final = tuple(
-    b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
-    b"slow blocking dangerous connection transaction scripting".split()
-)
-"""The ACL categories of Redis 7, in its order, so that its rules can be imported. Some are empty here."""
 BACKUP: Final = b"RAFT|BACKUP"
 """The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""
 

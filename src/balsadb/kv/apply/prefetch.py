@@ -1,9 +1,9 @@
 """Finds the records that a command will read, so that they can be cached before it runs (rule R5).
 
 The key arguments name the top-level records. Which pages below a collection's root are needed depends on the
-pages themselves. The most common commands declare how to find them. Any other command is tried against the
-cache, on an overlay that is discarded; the page that it misses is loaded and it is tried again, at most once
-for each level of the tree.
+pages themselves. The most common commands declare how to find them (`kv.commands.prefetch`). Any other
+command gets a dry run against the cache, on an overlay that is discarded; the page that it misses is loaded
+and it is tried again, at most once for each level of the tree.
 
 Many commands need only a key's header (`kv.store.headers`), however long its value is.
 """
@@ -11,11 +11,10 @@ Many commands need only a key's header (`kv.store.headers`), however long its va
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from enum import IntEnum
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.page_prefetch import missing_pages
+from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
@@ -28,30 +27,11 @@ from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
 
-
-class Need(IntEnum):
-    """How much of a record is needed. If two commands need it, the greater need wins."""
-
-    HEADER = 0
-    UNKNOWN = 1
-    """For a script's key: the value is loaded if the prefetch budget allows, otherwise only the header."""
-    VALUE = 2
-
-
 Needs: TypeAlias = dict[bytes, Need]
 """The need for each record, by name, in the order of use."""
 
 _HEADER: Final = Need.HEADER
-_UNKNOWN: Final = Need.UNKNOWN
 _VALUE: Final = Need.VALUE
-_WITHOUT_VALUES: Final = frozenset(
-    b"DEL UNLINK EXISTS TOUCH TYPE STRLEN TTL PTTL EXPIRETIME PEXPIRETIME RAFT.VERSIONS "
-    b"SETEX PSETEX SETNX MSET MSETNX".split()
-)
-"""Commands that look at the headers of their keys alone; most SETs do, and EXEC at what is watched."""
-_WITH_OLD_VALUE: Final = frozenset((b"GET", b"IFEQ"))
-_BLIND: Final = {b"MSET"}
-"""Commands that overwrite their keys without a look at them; a SET without options is another."""
 
 
 def _looks(command: Command) -> bool:
@@ -83,7 +63,7 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
         if found is None or not _looks(found):
             return ()
         command = found
-    if blind and (command.name in _BLIND or (command.name == b"SET" and len(argv) == 3)):
+    if blind and command.prefetch.is_blind(argv):
         return ()
     if len(command.specs) > 1 or not command.first_key:
         return [argv[place] for place in key_places(command.specs, argv)]
@@ -94,13 +74,9 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
 def _need(argv: list[bytes]) -> Need:
     """Return how much of its keys' records a command needs."""
     command = _LOOKING.get(argv[0]) or lookup(unwrap_once(argv)[0])
-    if argv[0] in (EXEC, ONCE_EXEC) or command is None or command.name in _WITHOUT_VALUES:
-        return _HEADER
-    if command.name == b"SET":
-        return (
-            _VALUE if any(word[:5].upper() in _WITH_OLD_VALUE for word in unwrap_once(argv)[3:]) else _HEADER
-        )
-    return _UNKNOWN if command.group == b"scripting" else _VALUE
+    if argv[0] in (EXEC, ONCE_EXEC) or command is None:
+        return _HEADER  # the version of a watched key is in its header
+    return command.prefetch.need(argv if argv[0] in _LOOKING else unwrap_once(argv))
 
 
 def cold_names(
@@ -151,7 +127,8 @@ def _missing_pages(space: Keyspace, names: list[bytes], argv: list[bytes]) -> li
         value = space.store.known(name)
         if isinstance(value, Collection) and value.pages:
             command = list(unwrap_once(argv))
-            pages = missing_pages(space, value, command) if len(names) == 1 else None
+            found = _LOOKING.get(command[0]) if len(names) == 1 else None
+            pages = None if found is None else found.prefetch.missing_pages(space, value, command)
             if pages is None:
                 page = _first_missing(space, command)
                 pages = [] if page is None else [page]

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.local import local, sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Handler
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import write_pattern
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.user import User
+
+_server = Family("server", level=PLAIN)
 
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -113,32 +116,23 @@ READS: Final[dict[bytes, tuple[Handler, int]]] = {
 }
 """The internal ACL commands that only read, each with its minimum number of arguments."""
 
-_ADMIN: Final = b"admin noscript loading stale"
-_OWN: Final = b"noscript loading stale"
-_DANGEROUS: Final = b"admin slow dangerous"
+_ADMIN: Final = "admin noscript loading stale"
+_OWN: Final = "noscript loading stale"
+_DANGEROUS: Final = "admin slow dangerous"
 
 ACL: Final = (
-    sub(b"CAT", -2, _OWN, b"Return the categories, or the commands of one"),
-    sub(b"DELUSER", -3, _ADMIN, b"Delete users; their connections lose all rights", _DANGEROUS),
-    sub(b"DRYRUN", -4, _ADMIN, b"Say whether a user may run a command, without running it", _DANGEROUS),
-    sub(b"GENPASS", -2, _OWN, b"Return a random password of 256 bits, or of as many as are asked for"),
-    sub(b"GETUSER", 3, _ADMIN, b"Return a user's rights and the hashes of the passwords", _DANGEROUS),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"LIST", 2, _ADMIN, b"Return all users, a line each", _DANGEROUS),
-    sub(b"SETUSER", -3, _ADMIN, b"Make a user or change what one may do", _DANGEROUS),
-    sub(b"USERS", 2, _ADMIN, b"Return the names of all users", _DANGEROUS),
-    sub(b"WHOAMI", 2, _OWN, b"Return the name of the connection's user"),
+    sub("CAT", -2, _OWN, "Return the categories, or the commands of one"),
+    sub("DELUSER", -3, _ADMIN, "Delete users; their connections lose all rights", _DANGEROUS),
+    sub("DRYRUN", -4, _ADMIN, "Say whether a user may run a command, without running it", _DANGEROUS),
+    sub("GENPASS", -2, _OWN, "Return a random password of 256 bits, or of as many as are asked for"),
+    sub("GETUSER", 3, _ADMIN, "Return a user's rights and the hashes of the passwords", _DANGEROUS),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("LIST", 2, _ADMIN, "Return all users, a line each", _DANGEROUS),
+    sub("SETUSER", -3, _ADMIN, "Make a user or change what one may do", _DANGEROUS),
+    sub("USERS", 2, _ADMIN, "Return the names of all users", _DANGEROUS),
+    sub("WHOAMI", 2, _OWN, "Return the name of the connection's user"),
 )
 
-COMMANDS: Final = (
-    local(
-        b"ACL",
-        -2,
-        b"",
-        b"Administer users and their rights",
-        group=b"server",
-        since=b"6.0.0",
-        categories=b"slow",
-        subcommands=ACL,
-    ),
-)
+_server.command("ACL", -2, "6.0.0", "", summary="Administer users and their rights", subcommands=ACL)
+
+COMMANDS: Final = _server.commands

@@ -246,26 +246,26 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 _FIELDS: Final = "GET encoding offset | [OVERFLOW WRAP | SAT | FAIL] SET | INCRBY encoding offset value ..."
 
-_bitmap.add(
+_bitmap.command(
     "BITFIELD",
-    partial(_bitfield, False),
     -2,
     "3.2.0",
     "write denyoom",
     "1:RW access update variable_flags",
     f"key [{_FIELDS}]",
     "Read and change integers of any width within a string",
+    handler=partial(_bitfield, False),
     notes="This command allows both access and modification of the key",
 )
-_bitmap.add(
+_bitmap.command(
     "BITFIELD_RO",
-    partial(_bitfield, True),
     -2,
     "6.0.0",
     "readonly fast",
     "1:RO access",
     "key [GET encoding offset [GET encoding offset ...]]",
     "Read integers of any width within a string",
+    handler=partial(_bitfield, True),
 )
 
 COMMANDS: Final = _bitmap.commands

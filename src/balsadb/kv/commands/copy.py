@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.databases import database_number
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
@@ -50,31 +49,14 @@ def copy(space: Keyspace, argv: list[bytes]) -> Reply:
 
 OBJECT: Final = (
     sub(
-        b"ENCODING",
-        3,
-        b"readonly",
-        b"Return how Redis would keep the value",
-        b"keyspace read slow",
-        syntax=b"key",
+        "ENCODING", 3, "readonly", "Return how Redis would keep the value", "keyspace read slow", syntax="key"
     ),
     sub(
-        b"FREQ",
-        3,
-        b"readonly",
-        b"Return how often this node saw a key used",
-        b"keyspace read slow",
-        syntax=b"key",
+        "FREQ", 3, "readonly", "Return how often this node saw a key used", "keyspace read slow", syntax="key"
     ),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", b"keyspace slow"),
-    sub(
-        b"IDLETIME",
-        3,
-        b"readonly",
-        b"Return 0: times of use are not kept",
-        b"keyspace read slow",
-        syntax=b"key",
-    ),
-    sub(b"REFCOUNT", 3, b"readonly", b"Return 1", b"keyspace read slow", syntax=b"key"),
+    sub("HELP", 2, "loading stale", "Print the subcommands", "keyspace slow"),
+    sub("IDLETIME", 3, "readonly", "Return 0: times of use are not kept", "keyspace read slow", syntax="key"),
+    sub("REFCOUNT", 3, "readonly", "Return 1", "keyspace read slow", syntax="key"),
 )
 _SMALL_ITEMS: Final = 128
 _SMALL_BYTES: Final = 44
@@ -113,15 +95,14 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
     return b"embstr" if len(value) <= _SMALL_BYTES else b"raw"
 
 
-_generic.add(
+_generic.command(
     "OBJECT",
-    object_,
     -2,
     "2.2.3",
     "",
     "2:RO",
-    "subcommand [argument ...]",
-    "Tell how a value is kept, as tools want to know",
+    summary="Tell how a value is kept, as tools want to know",
+    handler=object_,
     kind=Kind.READ,
     subcommands=OBJECT,
 )

@@ -5,13 +5,16 @@ from __future__ import annotations
 from fractions import Fraction
 from typing import Final
 
+from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
-from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+
+_string = Family("string", level=PLAIN)
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024
@@ -22,24 +25,28 @@ _SUM_ITEMS: Final = 32
 _INFINITE_SUM: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
+@_string.command("INCR", 2, "1.0.0", "write denyoom fast", "1:RW access update", "key")
 def incr(space: Keyspace, argv: list[bytes]) -> Reply:
-    """INCR key."""
+    """Add 1 to the integer of a key, which is 0 when absent, and return it."""
     return _add(space, argv[1], 1)
 
 
-def decr(space: Keyspace, argv: list[bytes]) -> Reply:
-    """DECR key."""
-    return _add(space, argv[1], -1)
-
-
+@_string.command("INCRBY", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key increment")
 def incrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """INCRBY key increment."""
+    """Add a number to the integer of a key and return it."""
     amount = integer(argv[2])
     return NOT_AN_INTEGER if amount is None else _add(space, argv[1], amount)
 
 
+@_string.command("DECR", 2, "1.0.0", "write denyoom fast", "1:RW access update", "key")
+def decr(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Subtract 1 from the integer of a key, which is 0 when absent, and return it."""
+    return _add(space, argv[1], -1)
+
+
+@_string.command("DECRBY", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key decrement")
 def decrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """DECRBY key decrement."""
+    """Subtract a number from the integer of a key and return it."""
     amount = integer(argv[2])
     if amount is None:
         return NOT_AN_INTEGER
@@ -60,8 +67,9 @@ def _add(space: Keyspace, key: bytes, amount: int) -> Reply:
     return value if refusal is None else refusal
 
 
+@_string.command("INCRBYFLOAT", 3, "2.6.0", "write denyoom fast", "1:RW access update", "key increment")
 def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
-    """INCRBYFLOAT key increment."""
+    """Add a number that may have a fraction to that of a key and return it."""
     key = argv[1]
     former = space.string(key)
     value = Fraction(0) if former is None else parse_float(former[0])
@@ -83,39 +91,4 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     return space.update(key, text, former) or text
 
 
-def _counter(
-    name: bytes, handler: Handler, summary: bytes, *, amount: bytes = b"", since: bytes = b"1.0.0"
-) -> Command:
-    return Command(
-        name=name,
-        arity=3 if amount else 2,
-        flags=(b"write", b"denyoom", b"fast"),
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=handler,
-        summary=summary,
-        group=b"string",
-        since=since,
-        categories=(b"write", b"string", b"fast"),
-        key_access=(b"RW", b"access", b"update"),
-        syntax=b"key " + amount if amount else b"key",
-    )
-
-
-COMMANDS: Final = (
-    _counter(b"INCR", incr, b"Add 1 to the integer of a key, which is 0 when absent, and return it"),
-    _counter(b"INCRBY", incrby, b"Add a number to the integer of a key and return it", amount=b"increment"),
-    _counter(b"DECR", decr, b"Subtract 1 from the integer of a key, which is 0 when absent, and return it"),
-    _counter(
-        b"DECRBY", decrby, b"Subtract a number from the integer of a key and return it", amount=b"decrement"
-    ),
-    _counter(
-        b"INCRBYFLOAT",
-        incrbyfloat,
-        b"Add a number that may have a fraction to that of a key and return it",
-        amount=b"increment",
-        since=b"2.6.0",
-    ),
-)
+COMMANDS: Final = _string.commands

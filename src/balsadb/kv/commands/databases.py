@@ -14,8 +14,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
 
 _generic = Family("generic")
-_server = Family("server")
-_flushing = Family("server", level=PLAIN)
+_server = Family("server", "keyspace")
 
 OUT_OF_RANGE: Final = ErrorReply(b"ERR DB index is out of range")
 _SAME: Final = ErrorReply(b"ERR source and destination objects are the same")
@@ -67,8 +66,16 @@ def move(space: Keyspace, argv: list[bytes]) -> Reply:
 _FLUSH_TIPS: Final = "request_policy:all_shards response_policy:all_succeeded"
 
 
-@_flushing.command(
-    "FLUSHALL", -1, "1.0.0", "write", "", "[ASYNC | SYNC]", categories="dangerous", tips=_FLUSH_TIPS
+@_server.command(
+    "FLUSHALL",
+    -1,
+    "1.0.0",
+    "write",
+    "",
+    "[ASYNC | SYNC]",
+    categories="dangerous",
+    tips=_FLUSH_TIPS,
+    level=PLAIN,
 )
 def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of all databases."""
@@ -77,8 +84,16 @@ def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-@_flushing.command(
-    "FLUSHDB", -1, "1.0.0", "write", "", "[ASYNC | SYNC]", categories="dangerous", tips=_FLUSH_TIPS
+@_server.command(
+    "FLUSHDB",
+    -1,
+    "1.0.0",
+    "write",
+    "",
+    "[ASYNC | SYNC]",
+    categories="dangerous",
+    tips=_FLUSH_TIPS,
+    level=PLAIN,
 )
 def flushdb(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of the database."""
@@ -92,4 +107,4 @@ def _check_flush(argv: list[bytes]) -> None:
         raise CommandFailed(SYNTAX_ERROR)
 
 
-COMMANDS: Final = [*_generic.commands, *_server.commands, *_flushing.commands]
+COMMANDS: Final = [*_generic.commands, *_server.commands]

@@ -1,25 +1,27 @@
-"""The commands of one family, each described where its handler stands."""
+"""How commands are declared: `Family.command` for a command, `sub` for each subcommand of a container."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
-from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.commands.prefetch import Prefetch
+from balsadb.kv.commands.spec import CATEGORIES, Command, Handler, Kind, Subcommand
+from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
-_CATEGORY: Final = {b"sorted-set": b"sortedset", b"generic": b"keyspace", b"server": b"keyspace"}
-"""How the ACL calls a group, where it has another name for it."""
+_CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
+"""The ACL categories of the groups whose category has another name."""
 
 
 class Family:
-    """Commands of one group. All texts are as COMMAND INFO of Redis has them, words between blanks."""
+    """Collects the commands of a module, and holds their default group, ACL category and feature level."""
 
     def __init__(self, group: str, category: str = "", level: int = TYPES) -> None:
         self.commands: list[Command] = []
-        self._group = group.encode()
-        self._category = category.encode() or _CATEGORY.get(self._group, self._group)
+        self._group = group
+        self._category = category
         self._level = level
 
     def command(
@@ -30,91 +32,101 @@ class Family:
         flags: str,
         keys: str = "",
         syntax: str = "",
+        summary: str = "",
         *,
+        handler: Handler | None = None,
+        prefetch: Prefetch | None = None,
+        group: str = "",
         categories: str = "",
         notes: str = "",
         tips: str = "",
         unlogged: bool = False,
         kind: Kind | None = None,
-    ) -> Callable[[Handler], Handler]:
-        """Make a handler a command, whose summary is the handler's documentation.
-
-        `keys` is for `key_specs.parse_specs`. `categories` are those besides what group and flags say.
-        """
-
-        def add(handler: Handler) -> Handler:
-            summary = " ".join((handler.__doc__ or "").split()).removesuffix(".")
-            self.add(
-                name,
-                handler,
-                arity,
-                since,
-                flags,
-                keys,
-                syntax,
-                summary,
-                categories=categories,
-                notes=notes,
-                tips=tips,
-                unlogged=unlogged,
-                kind=kind,
-            )
-            return handler
-
-        return add
-
-    def add(
-        self,
-        name: str,
-        handler: Handler,
-        arity: int,
-        since: str,
-        flags: str,
-        keys: str,
-        syntax: str,
-        summary: str,
-        *,
-        categories: str = "",
-        notes: str = "",
-        tips: str = "",
-        unlogged: bool = False,
-        kind: Kind | None = None,
+        level: int = 0,
         subcommands: tuple[Subcommand, ...] = (),
-    ) -> None:
-        """Add a command whose handler serves several. `kind` is for one that neither reads nor writes
-        keys."""
-        words = flags.encode().split()
-        writes = b"write" in words
+    ) -> Callable[[Handler], Handler]:
+        """Declare a command. Flags, categories and tips are those of COMMAND INFO, separated by spaces.
+
+        As a decorator it takes the function as the handler and its docstring as the summary. A function that
+        serves several commands is passed as `handler`. A command without a handler is answered by the server.
+
+        `keys` is in the notation of `key_specs.parse_specs`, and `notes` is a remark on the first of them.
+        `categories` are added to those that follow from the group and the flags; `-name` removes one.
+        `kind` is for a command whose flags don't tell where it runs; it then gets neither @read nor @write.
+        """
+        group = group or self._group
+        words = flags.split()
+        found = set(categories.split()) | ({"blocking"} & set(words))
+        if not subcommands:
+            found.add(self._category or _CATEGORY.get(group, group))
+        if kind is None and ("write" in words or "readonly" in words):
+            found.add("write" if "write" in words else "read")
+        found.add("fast" if "fast" in words or "fast" in found else "slow")
         specs = parse_specs(keys.encode(), notes.encode())
         first, last, step = _legacy(specs)
-        found = set(categories.encode().split()) | (set() if subcommands else {self._category})
-        if kind is None:
-            found.add(b"write" if writes else b"read")
-        found.add(b"fast" if b"fast" in words else b"slow")
-        found |= {b"blocking"} & set(words)
-        self.commands.append(
-            Command(
-                name=name.encode(),
-                arity=arity,
-                flags=tuple(words),
-                first_key=first,
-                last_key=last,
-                step=step,
-                kind=kind or (Kind.WRITE if writes else Kind.READ),
-                handler=handler,
-                summary=summary.encode(),
-                group=self._group,
-                since=since.encode(),
-                categories=tuple(sorted(found)),
-                tips=tuple(tips.encode().split()),
-                syntax=syntax.encode(),
-                specs=specs,
-                subcommands=subcommands,
-                waits=b"blocking" in words,
-                unlogged=unlogged,
-                level=self._level,
-            )
+        command = Command(
+            name=name.encode(),
+            arity=arity,
+            flags=_split(flags),
+            first_key=first,
+            last_key=last,
+            step=step,
+            kind=kind or Kind.LOCAL,
+            handler=None,
+            summary=summary.encode(),
+            group=group.encode(),
+            since=since.encode(),
+            categories=tuple(
+                one for one in CATEGORIES if one.decode() in found and f"-{one.decode()}" not in found
+            ),
+            tips=_split(tips),
+            subcommands=subcommands,
+            syntax=b"subcommand [argument ...]" if subcommands else syntax.encode(),
+            specs=specs,
+            waits=False,
+            level=level or self._level,
+            unlogged=unlogged,
+            prefetch=prefetch or Prefetch(),
         )
+        self.commands.append(command)
+        if handler is not None:
+            _attach(command, handler)
+        return partial(_attach, command)
+
+
+def _attach(command: Command, handler: Handler) -> Handler:
+    """Make a command one that the state machine runs."""
+    command.handler = handler
+    command.summary = _summary(command.summary or (handler.__doc__ or "").encode())
+    command.waits = b"blocking" in command.flags
+    if command.kind is Kind.LOCAL:
+        command.kind = Kind.WRITE if b"write" in command.flags else Kind.READ
+    return handler
+
+
+def _summary(text: bytes) -> bytes:
+    """Return a docstring as one line without the final period."""
+    return b" ".join(text.split()).removesuffix(b".")
+
+
+def sub(
+    name: str,
+    arity: int,
+    flags: str,
+    summary: str,
+    categories: str = "slow",
+    *,
+    level: int = PLAIN,
+    syntax: str = "",
+) -> Subcommand:
+    """Declare a subcommand, for the `subcommands` of its container."""
+    return Subcommand(
+        name.encode(), arity, summary.encode(), _split(flags), _split(categories), level, syntax.encode()
+    )
+
+
+def _split(text: str) -> tuple[bytes, ...]:
+    return tuple(text.encode().split())
 
 
 def _legacy(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:

@@ -5,13 +5,17 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.prefetch import Headers
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
-from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import fits, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import deadline_of
+
+_generic = Family("generic", level=PLAIN)
 
 _NO_KEY: Final = -2
 _NO_DEADLINE: Final = -1
@@ -29,8 +33,44 @@ def _set_with_time(unit_ms: int, command: bytes, space: Keyspace, argv: list[byt
     return space.replace(argv[1], argv[3], deadline, space.header(argv[1])) or OK
 
 
+_generic.command(
+    "SETEX",
+    4,
+    "2.0.0",
+    "write denyoom",
+    "1:OW update",
+    "key seconds value",
+    "Store a value under a key that expires after the given seconds",
+    handler=partial(_set_with_time, SECOND_MS, b"setex"),
+    group="string",
+    prefetch=Headers(),
+)
+_generic.command(
+    "PSETEX",
+    4,
+    "2.6.0",
+    "write denyoom",
+    "1:OW update",
+    "key milliseconds value",
+    "Store a value under a key that expires after the given milliseconds",
+    handler=partial(_set_with_time, 1, b"psetex"),
+    group="string",
+    prefetch=Headers(),
+)
+
+
+@_generic.command(
+    "GETEX",
+    -2,
+    "6.2.0",
+    "write fast",
+    "1:RW access update",
+    "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]",
+    group="string",
+    notes="It writes, because it changes when the key expires",
+)
 def getex(space: Keyspace, argv: list[bytes]) -> Reply:
-    """GETEX key [EX seconds | PX ms | EXAT seconds | PXAT ms | PERSIST]."""
+    """Return the value of a key, and set or take away when it expires."""
     options = parse_options(argv[2:], setting=False)
     if isinstance(options, ErrorReply):
         return options
@@ -46,15 +86,6 @@ def getex(space: Keyspace, argv: list[bytes]) -> Reply:
         if refusal is not None:
             return refusal
     return record[0]
-
-
-def persist(space: Keyspace, argv: list[bytes]) -> Reply:
-    """PERSIST key."""
-    record = space.get(argv[1])
-    if record is None or not deadline_of(record):
-        return 0
-    refusal = space.replace(argv[1], record[0], 0, record)
-    return 1 if refusal is None else refusal
 
 
 # ------------------------------------------------------------------------ EXPIRE
@@ -108,17 +139,89 @@ def suits(conditions: set[bytes], former: int, deadline: int) -> bool:
     return not (b"LT" in conditions and former and deadline >= former)
 
 
+_generic.command(
+    "EXPIRE",
+    -3,
+    "1.0.0",
+    "write fast",
+    "1:RW update",
+    "key seconds [NX | XX | GT | LT]",
+    "Let a key expire after a time in seconds; return 1 if it will",
+    handler=partial(_expire, SECOND_MS, True, b"expire"),
+)
+_generic.command(
+    "PEXPIRE",
+    -3,
+    "2.6.0",
+    "write fast",
+    "1:RW update",
+    "key milliseconds [NX | XX | GT | LT]",
+    "Let a key expire after a time in milliseconds; return 1 if it will",
+    handler=partial(_expire, 1, True, b"pexpire"),
+)
+_generic.command(
+    "EXPIREAT",
+    -3,
+    "1.2.0",
+    "write fast",
+    "1:RW update",
+    "key unix-seconds [NX | XX | GT | LT]",
+    "Let a key expire at a moment in seconds; return 1 if it will",
+    handler=partial(_expire, SECOND_MS, False, b"expireat"),
+)
+_generic.command(
+    "PEXPIREAT",
+    -3,
+    "2.6.0",
+    "write fast",
+    "1:RW update",
+    "key unix-milliseconds [NX | XX | GT | LT]",
+    "Let a key expire at a moment in milliseconds; return 1 if it will",
+    handler=partial(_expire, 1, False, b"pexpireat"),
+)
+
+
+@_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key")
+def persist(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Let a key not expire; return 1 if it would have."""
+    record = space.get(argv[1])
+    if record is None or not deadline_of(record):
+        return 0
+    refusal = space.replace(argv[1], record[0], 0, record)
+    return 1 if refusal is None else refusal
+
+
 # --------------------------------------------------------------------------- TTL
 
 
+@_generic.command(
+    "TTL",
+    2,
+    "1.0.0",
+    "readonly fast",
+    "1:RO access",
+    "key",
+    tips="nondeterministic_output",
+    prefetch=Headers(),
+)
 def ttl(space: Keyspace, argv: list[bytes]) -> Reply:
-    """TTL key."""
+    """Return in how many seconds a key expires; -1 if it does not expire, -2 if there is no key."""
     left = _left(space, argv[1])
     return left if left < 0 else (left + SECOND_MS // 2) // SECOND_MS
 
 
+@_generic.command(
+    "PTTL",
+    2,
+    "2.6.0",
+    "readonly fast",
+    "1:RO access",
+    "key",
+    tips="nondeterministic_output",
+    prefetch=Headers(),
+)
 def pttl(space: Keyspace, argv: list[bytes]) -> Reply:
-    """PTTL key."""
+    """Return in how many milliseconds a key expires; -1 if it does not expire, -2 if there is no key."""
     return _left(space, argv[1])
 
 
@@ -128,15 +231,21 @@ def _left(space: Keyspace, key: bytes) -> int:
     return deadline if deadline < 0 else max(0, deadline - space.now_ms)
 
 
+@_generic.command("EXPIRETIME", 2, "7.0.0", "readonly fast", "1:RO access", "key", prefetch=Headers())
 def expiretime(space: Keyspace, argv: list[bytes]) -> Reply:
-    """EXPIRETIME key."""
-    date = pexpiretime(space, argv)
+    """Return at which Unix second a key expires; -1 if it does not expire, -2 if there is no key."""
+    date = _date(space, argv[1])
     return date if date < 0 else (date + SECOND_MS // 2) // SECOND_MS
 
 
-def pexpiretime(space: Keyspace, argv: list[bytes]) -> int:
-    """PEXPIRETIME key."""
-    deadline = _deadline(space, argv[1])
+@_generic.command("PEXPIRETIME", 2, "7.0.0", "readonly fast", "1:RO access", "key", prefetch=Headers())
+def pexpiretime(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return at which Unix millisecond a key expires; -1 if it does not expire, -2 if there is no key."""
+    return _date(space, argv[1])
+
+
+def _date(space: Keyspace, key: bytes) -> int:
+    deadline = _deadline(space, key)
     return deadline if deadline < 0 else max(0, deadline - space.ahead_ms)
 
 
@@ -145,117 +254,4 @@ def _deadline(space: Keyspace, key: bytes) -> int:
     return _NO_KEY if record is None else deadline_of(record) or _NO_DEADLINE
 
 
-# --------------------------------------------------------------------- the table
-
-
-def _command(
-    name: bytes,
-    handler: Handler,
-    arity: int,
-    summary: bytes,
-    syntax: bytes,
-    since: bytes,
-    access: bytes,
-    *,
-    kind: Kind = Kind.WRITE,
-    flags: bytes = b"write fast",
-    group: bytes = b"generic",
-    categories: bytes = b"keyspace write fast",
-    notes: bytes = b"",
-    tips: tuple[bytes, ...] = (),
-) -> Command:
-    return Command(
-        name=name,
-        arity=arity,
-        flags=tuple(flags.split()),
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=kind,
-        handler=handler,
-        summary=summary,
-        group=group,
-        since=since,
-        categories=tuple(categories.split()),
-        key_access=tuple(access.split()),
-        key_notes=notes,
-        tips=tips,
-        syntax=syntax,
-    )
-
-
-def _expiring(name: bytes, unit_ms: int, relative: bool, since: bytes, argument: bytes) -> Command:
-    handler = partial(_expire, unit_ms, relative, name.lower())
-    when = b"after a time" if relative else b"at a moment"
-    unit = b"seconds" if unit_ms == SECOND_MS else b"milliseconds"
-    summary = b"Let a key expire %b in %b; return 1 if it will" % (when, unit)
-    syntax = b"key %b [NX | XX | GT | LT]" % argument
-    return _command(name, handler, -3, summary, syntax, since, b"RW update")
-
-
-def _telling(name: bytes, handler: Handler, since: bytes, summary: bytes, *tips: bytes) -> Command:
-    return _command(
-        name,
-        handler,
-        2,
-        summary + b"; -1 if it does not expire, -2 if there is no key",
-        b"key",
-        since,
-        b"RO access",
-        kind=Kind.READ,
-        flags=b"readonly fast",
-        categories=b"keyspace read fast",
-        tips=tips,
-    )
-
-
-def _setting(name: bytes, unit_ms: int, since: bytes, argument: bytes) -> Command:
-    return _command(
-        name,
-        partial(_set_with_time, unit_ms, name.lower()),
-        4,
-        b"Store a value under a key that expires after the given " + argument,
-        b"key %b value" % argument,
-        since,
-        b"OW update",
-        flags=b"write denyoom",
-        group=b"string",
-        categories=b"write string slow",
-    )
-
-
-_CHANGING: Final = b"nondeterministic_output"
-
-COMMANDS: Final = (
-    _setting(b"SETEX", SECOND_MS, b"2.0.0", b"seconds"),
-    _setting(b"PSETEX", 1, b"2.6.0", b"milliseconds"),
-    _command(
-        b"GETEX",
-        getex,
-        -2,
-        b"Return the value of a key, and set or take away when it expires",
-        b"key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]",
-        b"6.2.0",
-        b"RW access update",
-        group=b"string",
-        categories=b"write string fast",
-        notes=b"It writes, because it changes when the key expires",
-    ),
-    _expiring(b"EXPIRE", SECOND_MS, True, b"1.0.0", b"seconds"),
-    _expiring(b"PEXPIRE", 1, True, b"2.6.0", b"milliseconds"),
-    _expiring(b"EXPIREAT", SECOND_MS, False, b"1.2.0", b"unix-seconds"),
-    _expiring(b"PEXPIREAT", 1, False, b"2.6.0", b"unix-milliseconds"),
-    _command(
-        b"PERSIST",
-        persist,
-        2,
-        b"Let a key not expire; return 1 if it would have",
-        b"key",
-        b"2.2.0",
-        b"RW update",
-    ),
-    _telling(b"TTL", ttl, b"1.0.0", b"Return in how many seconds a key expires", _CHANGING),
-    _telling(b"PTTL", pttl, b"2.6.0", b"Return in how many milliseconds a key expires", _CHANGING),
-    _telling(b"EXPIRETIME", expiretime, b"7.0.0", b"Return at which Unix second a key expires"),
-    _telling(b"PEXPIRETIME", pexpiretime, b"7.0.0", b"Return at which Unix millisecond a key expires"),
-)
+COMMANDS: Final = _generic.commands

@@ -5,8 +5,7 @@ from __future__ import annotations
 import gc
 from typing import Final
 
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.scripting import NOT_BUSY, outside_of_scripts
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
@@ -21,7 +20,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import LIBRARIES_FULL, Libraries
 from balsadb.lua import Kept, Library, LuaSyntaxError
 
-_functions = Family("scripting", "scripting")
+_functions = Family("scripting")
 
 _ENGINE: Final = b"LUA"
 _NO_LIBRARY: Final = ErrorReply(b"ERR Library not found")
@@ -184,50 +183,48 @@ def _answer(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:
     return help_of(argv, FUNCTION)
 
 
-_SLOW: Final = b"slow scripting"
-_CHANGE: Final = b"write slow scripting"
+_SLOW: Final = "slow scripting"
+_CHANGE: Final = "write slow scripting"
 FUNCTION: Final = (
-    sub(b"DELETE", 3, b"write noscript", b"Delete a library", _CHANGE, syntax=b"library-name"),
-    sub(b"DUMP", 2, b"noscript", b"Return all libraries as RESTORE takes them", _SLOW),
-    sub(b"FLUSH", -2, b"write noscript", b"Delete all libraries", _CHANGE, syntax=b"[ASYNC | SYNC]"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
-    sub(b"KILL", 2, b"noscript allow_busy", b"Refused: a function ends by itself at its limit", _SLOW),
+    sub("DELETE", 3, "write noscript", "Delete a library", _CHANGE, syntax="library-name"),
+    sub("DUMP", 2, "noscript", "Return all libraries as RESTORE takes them", _SLOW),
+    sub("FLUSH", -2, "write noscript", "Delete all libraries", _CHANGE, syntax="[ASYNC | SYNC]"),
+    sub("HELP", 2, "loading stale", "Print the subcommands", _SLOW),
+    sub("KILL", 2, "noscript allow_busy", "Refused: a function ends by itself at its limit", _SLOW),
     sub(
-        b"LIST",
+        "LIST",
         -2,
-        b"noscript",
-        b"Return all libraries, or those whose names match a pattern",
+        "noscript",
+        "Return all libraries, or those whose names match a pattern",
         _SLOW,
-        syntax=b"[LIBRARYNAME pattern] [WITHCODE]",
+        syntax="[LIBRARYNAME pattern] [WITHCODE]",
     ),
     sub(
-        b"LOAD",
+        "LOAD",
         -3,
-        b"write denyoom noscript",
-        b"Take a library, and return its name",
+        "write denyoom noscript",
+        "Take a library, and return its name",
         _CHANGE,
-        syntax=b"[REPLACE] function-code",
+        syntax="[REPLACE] function-code",
     ),
     sub(
-        b"RESTORE",
+        "RESTORE",
         -3,
-        b"write denyoom noscript",
-        b"Take the libraries of a DUMP",
+        "write denyoom noscript",
+        "Take the libraries of a DUMP",
         _CHANGE,
-        syntax=b"serialized-libraries [FLUSH | APPEND | REPLACE]",
+        syntax="serialized-libraries [FLUSH | APPEND | REPLACE]",
     ),
-    sub(b"STATS", 2, b"noscript allow_busy", b"Return how many libraries and functions there are", _SLOW),
+    sub("STATS", 2, "noscript allow_busy", "Return how many libraries and functions there are", _SLOW),
 )
 
-_functions.add(
+_functions.command(
     "FUNCTION",
-    function,
     -2,
     "7.0.0",
     "",
-    "",
-    "subcommand [argument ...]",
-    "Keep libraries of functions, to be run by FCALL",
+    summary="Keep libraries of functions, to be run by FCALL",
+    handler=function,
     kind=Kind.WRITE,
     subcommands=FUNCTION,
 )

@@ -288,25 +288,25 @@ _WHERE: Final = (
     "FROMMEMBER member | FROMLONLAT longitude latitude "
     "BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]]"
 )
-_geo.add(
+_geo.command(
     "GEOSEARCH",
-    partial(_geosearch, False),
     -7,
     "6.2.0",
     "readonly",
     "1:RO access",
     f"key {_WHERE} [WITHCOORD] [WITHDIST] [WITHHASH]",
     "Return the members in a circle or box",
+    handler=partial(_geosearch, False),
 )
-_geo.add(
+_geo.command(
     "GEOSEARCHSTORE",
-    partial(_geosearch, True),
     -8,
     "6.2.0",
     "write denyoom",
     "1:OW update; 2:RO access",
     f"destination source {_WHERE} [STOREDIST]",
     "Store the members in a circle or box, and return how many they are",
+    handler=partial(_geosearch, True),
 )
 
 
@@ -330,9 +330,8 @@ for _name, _by_member, _may_store in (
     ("GEORADIUSBYMEMBER_RO", True, False),
 ):
     _at = 5 if _by_member else 6
-    _geo.add(
+    _geo.command(
         _name,
-        partial(_georadius, _by_member, _may_store),
         -_at,
         "3.2.0" if _may_store else "3.2.10",
         "write denyoom movablekeys" if _may_store else "readonly",
@@ -341,6 +340,7 @@ for _name, _by_member, _may_store in (
         + " radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         + (" [STORE key | STOREDIST key]" if _may_store else ""),
         "Old form of GEOSEARCH with FROMMEMBER" if _by_member else "Old form of GEOSEARCH with FROMLONLAT",
+        handler=partial(_georadius, _by_member, _may_store),
     )
 
 COMMANDS: Final = _geo.commands

@@ -10,6 +10,7 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
+from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
 from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, check_items, invalid_expire_time
@@ -48,7 +49,15 @@ def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
 # ----------------------------------------------------------------- commands
 
 
-@_hash.command("HSET", -4, "2.0.0", "write denyoom fast", "1:RW update", "key field value [field value ...]")
+@_hash.command(
+    "HSET",
+    -4,
+    "2.0.0",
+    "write denyoom fast",
+    "1:RW update",
+    "key field value [field value ...]",
+    prefetch=Items(HASH, step=2),
+)
 def hset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set fields of a hash, and return how many are new."""
     check_pairs(argv, 2)
@@ -56,14 +65,24 @@ def hset(space: Keyspace, argv: list[bytes]) -> Reply:
     return sum([found.put(argv[at], argv[at + 1]) for at in range(2, len(argv), 2)])
 
 
-@_hash.command("HMSET", -4, "2.0.0", "write denyoom fast", "1:RW update", "key field value [field value ...]")
+@_hash.command(
+    "HMSET",
+    -4,
+    "2.0.0",
+    "write denyoom fast",
+    "1:RW update",
+    "key field value [field value ...]",
+    prefetch=Items(HASH, step=2),
+)
 def hmset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set fields of a hash, as HSET does."""
     hset(space, argv)
     return OK
 
 
-@_hash.command("HSETNX", 4, "2.0.0", "write denyoom fast", "1:RW insert", "key field value")
+@_hash.command(
+    "HSETNX", 4, "2.0.0", "write denyoom fast", "1:RW insert", "key field value", prefetch=Items(HASH, step=2)
+)
 def hsetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set a field if it is absent; return 1 if it did."""
     former = find(space, argv[1])
@@ -74,14 +93,16 @@ def hsetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     return 1
 
 
-@_hash.command("HGET", 3, "2.0.0", "readonly fast", "1:RO access", "key field")
+@_hash.command("HGET", 3, "2.0.0", "readonly fast", "1:RO access", "key field", prefetch=Items(HASH))
 def hget(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the value of a field, or nil."""
     found = find(space, argv[1])
     return None if found is None else found.get(argv[2])
 
 
-@_hash.command("HMGET", -3, "2.0.0", "readonly fast", "1:RO access", "key field [field ...]")
+@_hash.command(
+    "HMGET", -3, "2.0.0", "readonly fast", "1:RO access", "key field [field ...]", prefetch=Items(HASH)
+)
 def hmget(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the values of several fields, nil for each one absent."""
     found = find(space, argv[1])
@@ -95,7 +116,15 @@ def hmget(space: Keyspace, argv: list[bytes]) -> Reply:
     return values
 
 
-@_hash.command("HDEL", -3, "2.0.0", "write fast", "1:RW delete", "key field [field ...]")
+@_hash.command(
+    "HDEL",
+    -3,
+    "2.0.0",
+    "write fast",
+    "1:RW delete",
+    "key field [field ...]",
+    prefetch=Items(HASH, removes=True),
+)
 def hdel(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove fields and return how many of them were present."""
     if find(space, argv[1]) is None:
@@ -113,14 +142,14 @@ def hlen(space: Keyspace, argv: list[bytes]) -> Reply:
     return 0 if found is None else len(found)
 
 
-@_hash.command("HSTRLEN", 3, "3.2.0", "readonly fast", "1:RO", "key field")
+@_hash.command("HSTRLEN", 3, "3.2.0", "readonly fast", "1:RO", "key field", prefetch=Items(HASH))
 def hstrlen(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return how many bytes a field's value has; 0 when there is none."""
     found = find(space, argv[1])
     return 0 if found is None else len(found.get(argv[2]) or b"")
 
 
-@_hash.command("HEXISTS", 3, "2.0.0", "readonly fast", "1:RO", "key field")
+@_hash.command("HEXISTS", 3, "2.0.0", "readonly fast", "1:RO", "key field", prefetch=Items(HASH))
 def hexists(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return 1 if there is such a field."""
     found = find(space, argv[1])
@@ -158,7 +187,15 @@ def hvals(space: Keyspace, argv: list[bytes]) -> Reply:
     return [value for _, value in _all(find(space, argv[1]), argv)]
 
 
-@_hash.command("HINCRBY", 4, "2.0.0", "write denyoom fast", "1:RW access update", "key field increment")
+@_hash.command(
+    "HINCRBY",
+    4,
+    "2.0.0",
+    "write denyoom fast",
+    "1:RW access update",
+    "key field increment",
+    prefetch=Items(HASH, step=2),
+)
 def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add a number to the integer of a field, which is 0 when absent, and return it."""
     amount = take_integer(argv[3])
@@ -174,7 +211,15 @@ def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
     return number
 
 
-@_hash.command("HINCRBYFLOAT", 4, "2.6.0", "write denyoom fast", "1:RW access update", "key field increment")
+@_hash.command(
+    "HINCRBYFLOAT",
+    4,
+    "2.6.0",
+    "write denyoom fast",
+    "1:RW access update",
+    "key field increment",
+    prefetch=Items(HASH, step=2),
+)
 def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add a floating-point number to a field and return the result."""
     amount = parse_float(argv[3])
@@ -350,15 +395,15 @@ for _name, _unit_ms, _relative, _unit in (
     ("HEXPIREAT", SECOND_MS, False, "seconds"),
     ("HPEXPIREAT", 1, False, "milliseconds"),
 ):
-    _hash.add(
+    _hash.command(
         _name,
-        partial(_expire, _unit_ms, _relative, _name.lower().encode()),
         -6,
         "7.4.0",
         "write denyoom fast",
         "1:RW update",
         f"key {'' if _relative else 'unix-'}{_unit} [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         f"Let fields expire {'after a time' if _relative else 'at a moment'} in {_unit}",
+        handler=partial(_expire, _unit_ms, _relative, _name.lower().encode()),
     )
 
 for _name, _unit_ms, _relative, _what in (
@@ -367,15 +412,15 @@ for _name, _unit_ms, _relative, _what in (
     ("HEXPIRETIME", SECOND_MS, False, "at which Unix second"),
     ("HPEXPIRETIME", 1, False, "at which Unix millisecond"),
 ):
-    _hash.add(
+    _hash.command(
         _name,
-        partial(_tell, _unit_ms, _relative),
         -5,
         "7.4.0",
         "readonly fast",
         "1:RO access",
         "key FIELDS numfields field [field ...]",
         f"Return {_what} fields expire; -1 for one that does not, -2 for one that is not there",
+        handler=partial(_tell, _unit_ms, _relative),
     )
 
 COMMANDS: Final = _hash.commands

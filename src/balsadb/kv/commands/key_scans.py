@@ -8,17 +8,19 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
-from balsadb.kv.commands.local import local
-from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import INVALID_CURSOR, NOT_AN_INTEGER, PATTERN_TOO_LONG, SYNTAX_ERROR
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
+
+_generic = Family("generic", level=PLAIN)
 
 SCAN_KEYS: Final = 10
 """The default COUNT of SCAN."""
@@ -42,8 +44,18 @@ _KEYS_LOOKS: Final = 512
 _CURSOR_DIGITS_MAX: Final = 20
 
 
+@_generic.command(
+    "SCAN",
+    -2,
+    "2.8.0",
+    "readonly",
+    "",
+    "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+    tips="nondeterministic_output request_policy:special",
+    unlogged=True,
+)
 def scan(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]."""
+    """Return some keys, and a cursor for the call that returns the next ones; 0 begins and ends."""
     cursor = _cursor(argv[1])
     if cursor is None:
         return INVALID_CURSOR
@@ -99,8 +111,19 @@ def _cursor(text: bytes) -> int | None:
     return cursor if cursor <= CURSOR_MAX else None
 
 
+@_generic.command(
+    "KEYS",
+    2,
+    "1.0.0",
+    "readonly",
+    "",
+    "pattern",
+    categories="dangerous",
+    tips="request_policy:all_shards nondeterministic_output_order",
+    unlogged=True,
+)
 def keys(space: Keyspace, argv: list[bytes]) -> Reply:
-    """KEYS pattern."""
+    """Return all keys that match a pattern; refused where it would look at too many."""
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
@@ -118,8 +141,22 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
     return found if looked <= KEYS_MAX else _TOO_MANY
 
 
+_generic.command(
+    "RANDOMKEY",
+    1,
+    "1.0.0",
+    "readonly",
+    summary="Return some key, not every one equally often; nil when there is none",
+    tips="request_policy:all_shards nondeterministic_output",
+)
+
+
+@_generic.command(
+    "RAFT.RANDOMKEY", 2, "0.1.0", "readonly no_multi", "", "chance", group="raft", unlogged=True
+)
 def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.RANDOMKEY chance. The 8 bytes of chance say where between the first and the last key to look."""
+    """Internal: return the key at or behind a place drawn by the node."""
+    # The 8 bytes of chance say where between the first and the last key to look.
     chance = int.from_bytes(argv[1][:8], "big")
     some, then, _ = space.slice(b"", RANDOM_ALL_MAX)
     if some and then is None:
@@ -165,71 +202,4 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     return name, count
 
 
-def _looking(
-    name: bytes, arity: int, summary: bytes, syntax: bytes, since: bytes, categories: bytes, tips: bytes
-) -> Command:
-    return Command(
-        name=name,
-        arity=arity,
-        flags=(b"readonly",),
-        first_key=0,
-        last_key=0,
-        step=0,
-        kind=Kind.READ,
-        handler=scan if name == b"SCAN" else keys,
-        summary=summary,
-        group=b"generic",
-        since=since,
-        categories=tuple(categories.split()),
-        tips=tuple(tips.split()),
-        syntax=syntax,
-        unlogged=True,
-    )
-
-
-COMMANDS: Final = (
-    _looking(
-        b"SCAN",
-        -2,
-        b"Return some keys, and a cursor for the call that returns the next ones; 0 begins and ends",
-        b"cursor [MATCH pattern] [COUNT count] [TYPE type]",
-        b"2.8.0",
-        b"keyspace read slow",
-        b"nondeterministic_output request_policy:special",
-    ),
-    _looking(
-        b"KEYS",
-        2,
-        b"Return all keys that match a pattern; refused where it would look at too many",
-        b"pattern",
-        b"1.0.0",
-        b"keyspace read slow dangerous",
-        b"request_policy:all_shards nondeterministic_output_order",
-    ),
-    local(
-        b"RANDOMKEY",
-        1,
-        b"readonly",
-        b"Return some key, not every one equally often; nil when there is none",
-        group=b"generic",
-        since=b"1.0.0",
-        categories=b"keyspace read slow",
-        tips=b"request_policy:all_shards nondeterministic_output",
-    ),
-    Command(
-        name=b"RAFT.RANDOMKEY",
-        arity=2,
-        flags=(b"readonly", b"no_multi"),
-        first_key=0,
-        last_key=0,
-        step=0,
-        kind=Kind.READ,
-        handler=random_key,
-        summary=b"Internal: return the key at or behind a place drawn by the node",
-        group=b"raft",
-        since=b"0.1.0",
-        categories=(b"read", b"slow"),
-        syntax=b"chance",
-        unlogged=True,
-    ),
-)
+COMMANDS: Final = _generic.commands

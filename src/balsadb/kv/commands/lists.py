@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
@@ -62,13 +63,29 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
 # ------------------------------------------------------------------- the ends
 
 
-@_list.command("LPUSH", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
+@_list.command(
+    "LPUSH",
+    -3,
+    "1.0.0",
+    "write denyoom fast",
+    "1:RW insert",
+    "key element [element ...]",
+    prefetch=ListEnd(left=True),
+)
 def lpush(space: Keyspace, argv: list[bytes]) -> Reply:
     """Prepend elements one by one, and return the new length."""
     return push(space, argv[1], argv[2:], True)
 
 
-@_list.command("RPUSH", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
+@_list.command(
+    "RPUSH",
+    -3,
+    "1.0.0",
+    "write denyoom fast",
+    "1:RW insert",
+    "key element [element ...]",
+    prefetch=ListEnd(left=False),
+)
 def rpush(space: Keyspace, argv: list[bytes]) -> Reply:
     """Append elements, and return the new length."""
     return push(space, argv[1], argv[2:], False)
@@ -86,13 +103,29 @@ def rpushx(space: Keyspace, argv: list[bytes]) -> Reply:
     return 0 if find(space, argv[1]) is None else push(space, argv[1], argv[2:], False)
 
 
-@_list.command("LPOP", -2, "1.0.0", "write fast", "1:RW access delete", "key [count]")
+@_list.command(
+    "LPOP",
+    -2,
+    "1.0.0",
+    "write fast",
+    "1:RW access delete",
+    "key [count]",
+    prefetch=ListEnd(left=True, pops=True),
+)
 def lpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove elements from the left end and return them."""
     return _pop(space, argv, True)
 
 
-@_list.command("RPOP", -2, "1.0.0", "write fast", "1:RW access delete", "key [count]")
+@_list.command(
+    "RPOP",
+    -2,
+    "1.0.0",
+    "write fast",
+    "1:RW access delete",
+    "key [count]",
+    prefetch=ListEnd(left=False, pops=True),
+)
 def rpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove elements from the right end and return them."""
     return _pop(space, argv, False)
@@ -214,15 +247,15 @@ def _pop_or_wait(left: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 for _name, _left in (("BLPOP", True), ("BRPOP", False)):
-    _list.add(
+    _list.command(
         _name,
-        partial(_pop_or_wait, _left),
         -3,
         "2.0.0",
         "write noscript blocking",
         "1..-2:RW access delete",
         "key [key ...] timeout",
         f"Remove the {'first' if _left else 'last'} element of the first list that has one, or wait for one",
+        handler=partial(_pop_or_wait, _left),
     )
 
 
@@ -282,7 +315,7 @@ def llen(space: Keyspace, argv: list[bytes]) -> Reply:
     return 0 if tree is None else len(tree)
 
 
-@_list.command("LINDEX", 3, "1.0.0", "readonly", "1:RO access", "key index")
+@_list.command("LINDEX", 3, "1.0.0", "readonly", "1:RO access", "key index", prefetch=Positions(LIST, 3))
 def lindex(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the element at a position, which counts from the end when it is negative."""
     tree = find(space, argv[1])
@@ -308,7 +341,7 @@ def lset(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-@_list.command("LRANGE", 4, "1.0.0", "readonly", "1:RO access", "key start stop")
+@_list.command("LRANGE", 4, "1.0.0", "readonly", "1:RO access", "key start stop", prefetch=Positions(LIST, 4))
 def lrange(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the elements between two positions, both included."""
     start, stop = take_integer(argv[2]), take_integer(argv[3])

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.features import ROBUST, UNSHARED
@@ -23,16 +22,16 @@ _RECORD_BYTES: Final = 64
 _LEGACY_PAGE_BYTES: Final = 4_096
 """What members before `features.ROBUST` count for each page."""
 MEMORY: Final = (
-    sub(b"DOCTOR", 2, b"", b"Say what takes more of the node's memory than it should", level=UNSHARED),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"STATS", 2, b"", b"Return what the node's memory is used for, in bytes", level=UNSHARED),
+    sub("DOCTOR", 2, "", "Say what takes more of the node's memory than it should", level=UNSHARED),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("STATS", 2, "", "Return what the node's memory is used for, in bytes", level=UNSHARED),
     sub(
-        b"USAGE",
+        "USAGE",
         -3,
-        b"readonly",
-        b"Return about how many bytes a key takes with its value",
-        b"read slow",
-        syntax=b"key [SAMPLES count]",
+        "readonly",
+        "Return about how many bytes a key takes with its value",
+        "read slow",
+        syntax="key [SAMPLES count]",
     ),
 )
 OF_NODE: Final = frozenset(one.name for one in MEMORY if one.level == UNSHARED)
@@ -78,15 +77,14 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
     return size + len(value)
 
 
-_server.add(
+_server.command(
     "MEMORY",
-    memory,
     -2,
     "4.0.0",
     "",
     "2:RO",
-    "subcommand [argument ...]",
-    "Say how much memory a key or the node takes",
+    summary="Say how much memory a key or the node takes",
+    handler=memory,
     kind=Kind.READ,
     subcommands=MEMORY,
 )

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import local, sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
-_pubsub = Family("pubsub", "pubsub")
+_pubsub = Family("pubsub")
+_local = Family("pubsub", level=PLAIN)
 
 
 def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
@@ -52,80 +53,69 @@ def choose_events(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-_FLAGS: Final = b"pubsub noscript loading stale"
+PUBSUB: Final = (
+    sub("CHANNELS", -2, "pubsub loading stale", "Return the channels with subscribers", "pubsub slow"),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("NUMPAT", 2, "pubsub loading stale", "Return the number of patterns", "pubsub slow"),
+    sub("NUMSUB", -2, "pubsub loading stale", "Return how many listen to channels", "pubsub slow"),
+    sub("SHARDCHANNELS", -2, "pubsub loading stale", "Do the same for shard channels", "pubsub slow"),
+    sub("SHARDNUMSUB", -2, "pubsub loading stale", "Do the same for shard channels", "pubsub slow"),
+)
 
-COMMANDS: Final = [
-    *_pubsub.commands,
-    *(
-        local(
-            name,
-            arity,
-            _FLAGS,
-            summary,
-            group=b"pubsub",
-            since=since,
-            categories=b"pubsub slow",
-            syntax=syntax,
-            keys=b"1..-1:not_key" if name.startswith(b"S") and b"shard" in syntax else b"",
-        )
-        for name, arity, since, syntax, summary in (
-            (b"SUBSCRIBE", -2, b"2.0.0", b"channel [channel ...]", b"Listen to channels"),
-            (
-                b"UNSUBSCRIBE",
-                -1,
-                b"2.0.0",
-                b"[channel [channel ...]]",
-                b"Listen no more to channels, or to none",
-            ),
-            (b"PSUBSCRIBE", -2, b"2.0.0", b"pattern [pattern ...]", b"Listen to all channels that match"),
-            (
-                b"PUNSUBSCRIBE",
-                -1,
-                b"2.0.0",
-                b"[pattern [pattern ...]]",
-                b"Listen no more to patterns, or to none",
-            ),
-            (b"SSUBSCRIBE", -2, b"7.0.0", b"shardchannel [shardchannel ...]", b"Listen to shard channels"),
-            (
-                b"SUNSUBSCRIBE",
-                -1,
-                b"7.0.0",
-                b"[shardchannel [shardchannel ...]]",
-                b"Listen no more to shard channels, or to none",
-            ),
-        )
-    ),
-    local(
-        b"PUBSUB",
-        -2,
-        b"",
-        b"Say who listens at this node",
-        group=b"pubsub",
-        since=b"2.8.0",
-        categories=b"slow",
-        subcommands=(
-            sub(
-                b"CHANNELS",
-                -2,
-                b"pubsub loading stale",
-                b"Return the channels with subscribers",
-                b"pubsub slow",
-            ),
-            sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-            sub(b"NUMPAT", 2, b"pubsub loading stale", b"Return the number of patterns", b"pubsub slow"),
-            sub(
-                b"NUMSUB", -2, b"pubsub loading stale", b"Return how many listen to channels", b"pubsub slow"
-            ),
-            sub(
-                b"SHARDCHANNELS",
-                -2,
-                b"pubsub loading stale",
-                b"Do the same for shard channels",
-                b"pubsub slow",
-            ),
-            sub(
-                b"SHARDNUMSUB", -2, b"pubsub loading stale", b"Do the same for shard channels", b"pubsub slow"
-            ),
-        ),
-    ),
-]
+_local.command(
+    "SUBSCRIBE",
+    -2,
+    "2.0.0",
+    "pubsub noscript loading stale",
+    "",
+    "channel [channel ...]",
+    "Listen to channels",
+)
+_local.command(
+    "UNSUBSCRIBE",
+    -1,
+    "2.0.0",
+    "pubsub noscript loading stale",
+    "",
+    "[channel [channel ...]]",
+    "Listen no more to channels, or to none",
+)
+_local.command(
+    "PSUBSCRIBE",
+    -2,
+    "2.0.0",
+    "pubsub noscript loading stale",
+    "",
+    "pattern [pattern ...]",
+    "Listen to all channels that match",
+)
+_local.command(
+    "PUNSUBSCRIBE",
+    -1,
+    "2.0.0",
+    "pubsub noscript loading stale",
+    "",
+    "[pattern [pattern ...]]",
+    "Listen no more to patterns, or to none",
+)
+_local.command(
+    "SSUBSCRIBE",
+    -2,
+    "7.0.0",
+    "pubsub noscript loading stale",
+    "1..-1:not_key",
+    "shardchannel [shardchannel ...]",
+    "Listen to shard channels",
+)
+_local.command(
+    "SUNSUBSCRIBE",
+    -1,
+    "7.0.0",
+    "pubsub noscript loading stale",
+    "1..-1:not_key",
+    "[shardchannel [shardchannel ...]]",
+    "Listen no more to shard channels, or to none",
+)
+_local.command("PUBSUB", -2, "2.8.0", "", summary="Say who listens at this node", subcommands=PUBSUB)
+
+COMMANDS: Final = [*_pubsub.commands, *_local.commands]

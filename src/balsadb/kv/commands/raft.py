@@ -8,23 +8,56 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.local import local, sub
-from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
-from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
+_raft = Family("raft", level=PLAIN)
 
+_ADMIN: Final = "admin noscript loading stale"
+_DANGEROUS: Final = "admin slow dangerous"
+
+RAFT: Final = (
+    sub("ADD", -5, _ADMIN, "Add a server: id, peer address, client address", _DANGEROUS),
+    sub("DIGEST", -2, _ADMIN, "Return a log index and the digest of all state right after it", _DANGEROUS),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("MEMBERS", 2, _ADMIN, "Return the members and their addresses", _DANGEROUS),
+    sub("REMOVE", -3, _ADMIN, "Remove a server by its id", _DANGEROUS),
+    sub("REPLACE", -6, _ADMIN, "Replace a server: old id, new id, peer address, client address", _DANGEROUS),
+    sub("SNAPSHOT", 2, _ADMIN, "Make a snapshot soon and let the log before it go", _DANGEROUS),
+    sub("STATUS", 2, _ADMIN, "Return the node's consensus state", _DANGEROUS),
+    sub("TRANSFER", -2, _ADMIN, "Hand leadership over, to a server by its id or to any", _DANGEROUS),
+)
+
+
+_raft.command(
+    "RAFT", -2, "0.1.0", "", summary="Look at consensus and administer the cluster", subcommands=RAFT
+)
+
+
+@_raft.command("RAFT.DIGEST", 1, "0.1.0", "admin no_multi", categories="admin dangerous", kind=Kind.WRITE)
 def digest(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.DIGEST."""
+    """Internal: compute the digest of all replicated state right after this log entry."""
     return space.digests.request(space.index)
 
 
+@_raft.command(
+    "RAFT.DIGESTAT",
+    2,
+    "0.1.0",
+    "readonly admin no_multi",
+    "",
+    "index",
+    categories="admin dangerous",
+    kind=Kind.READ,
+)
 def digest_at(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.DIGESTAT index."""
+    """Internal: return the digest that was computed at a log index."""
     index = integer(argv[1])
     if index is None:
         return NOT_AN_INTEGER
@@ -54,61 +87,4 @@ def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-_ADMIN: Final = b"admin noscript loading stale"
-_DANGEROUS: Final = b"admin slow dangerous"
-
-RAFT: Final = (
-    sub(b"ADD", -5, _ADMIN, b"Add a server: id, peer address, client address", _DANGEROUS),
-    sub(b"DIGEST", -2, _ADMIN, b"Return a log index and the digest of all state right after it", _DANGEROUS),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"MEMBERS", 2, _ADMIN, b"Return the members and their addresses", _DANGEROUS),
-    sub(b"REMOVE", -3, _ADMIN, b"Remove a server by its id", _DANGEROUS),
-    sub(
-        b"REPLACE", -6, _ADMIN, b"Replace a server: old id, new id, peer address, client address", _DANGEROUS
-    ),
-    sub(b"SNAPSHOT", 2, _ADMIN, b"Make a snapshot soon and let the log before it go", _DANGEROUS),
-    sub(b"STATUS", 2, _ADMIN, b"Return the node's consensus state", _DANGEROUS),
-    sub(b"TRANSFER", -2, _ADMIN, b"Hand leadership over, to a server by its id or to any", _DANGEROUS),
-)
-
-COMMANDS: Final = (
-    local(
-        b"RAFT",
-        -2,
-        b"",
-        b"Look at consensus and administer the cluster",
-        group=b"raft",
-        since=b"0.1.0",
-        categories=b"slow",
-        subcommands=RAFT,
-    ),
-    Command(
-        name=b"RAFT.DIGEST",
-        arity=1,
-        flags=(b"admin", b"no_multi"),
-        first_key=0,
-        last_key=0,
-        step=0,
-        kind=Kind.WRITE,
-        handler=digest,
-        summary=b"Internal: compute the digest of all replicated state right after this log entry",
-        group=b"raft",
-        since=b"0.1.0",
-        categories=(b"admin", b"slow", b"dangerous"),
-    ),
-    Command(
-        name=b"RAFT.DIGESTAT",
-        arity=2,
-        flags=(b"readonly", b"admin", b"no_multi"),
-        first_key=0,
-        last_key=0,
-        step=0,
-        kind=Kind.READ,
-        handler=digest_at,
-        summary=b"Internal: return the digest that was computed at a log index",
-        group=b"raft",
-        since=b"0.1.0",
-        categories=(b"admin", b"slow", b"dangerous"),
-        syntax=b"index",
-    ),
-)
+COMMANDS: Final = _raft.commands

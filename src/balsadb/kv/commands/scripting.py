@@ -11,8 +11,8 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.prefetch import ScriptKeys
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import (
@@ -46,7 +46,7 @@ from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
 from balsadb.lua.runtime.limits import STEPS_MAX
 
-_scripting = Family("scripting", "scripting")
+_scripting = Family("scripting")
 
 _NO_FUNCTION: Final = ErrorReply(b"ERR Function not found")
 _BAD_NUMBER: Final = ErrorReply(b"ERR Bad number of keys provided")
@@ -276,29 +276,31 @@ for _name, _handler, _first, _since, _what in (
     ("FCALL", _fcall, "function", "7.0.0", "Run a function of a library"),
 ):
     _words = f"{_first} numkeys [key [key ...]] [arg [arg ...]]"
-    _scripting.add(
+    _scripting.command(
         _name,
-        partial(_handler, False),
         -3,
         _since,
         _RUN_FLAGS,
         "2#:RW access update",
         _words,
         _what + "; all that it changes happens, or nothing",
+        handler=partial(_handler, False),
         notes="" if _name == "EVALSHA" else _WORST + "RW and UPDATE",
         kind=Kind.WRITE,
+        prefetch=ScriptKeys(),
     )
-    _scripting.add(
+    _scripting.command(
         _name + "_RO",
-        partial(_handler, True),
         -3,
         "7.0.0",
         "readonly " + _RUN_FLAGS,
         "2#:RO access",
         _words,
         _what + " that changes nothing",
+        handler=partial(_handler, True),
         notes="" if _name == "EVALSHA" else _WORST + "RO and ACCESS",
         kind=Kind.READ,
+        prefetch=ScriptKeys(),
     )
 
 
@@ -335,32 +337,30 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _BAD_FLUSH: Final = ErrorReply(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-_SLOW: Final = b"slow scripting"
+_SLOW: Final = "slow scripting"
 SCRIPT: Final = (
-    sub(b"DEBUG", 3, b"noscript", b"Refused: there is no debugger", _SLOW, syntax=b"YES | SYNC | NO"),
+    sub("DEBUG", 3, "noscript", "Refused: there is no debugger", _SLOW, syntax="YES | SYNC | NO"),
     sub(
-        b"EXISTS",
+        "EXISTS",
         -3,
-        b"noscript",
-        b"Return 1 for each script that is known by its SHA-1",
+        "noscript",
+        "Return 1 for each script that is known by its SHA-1",
         _SLOW,
-        syntax=b"sha1 [sha1 ...]",
+        syntax="sha1 [sha1 ...]",
     ),
-    sub(b"FLUSH", -2, b"noscript", b"Forget all scripts", _SLOW, syntax=b"[ASYNC | SYNC]"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
-    sub(b"KILL", 2, b"noscript allow_busy", b"Refused: a script ends by itself at its limit", _SLOW),
-    sub(b"LOAD", 3, b"noscript stale", b"Take a script, and return its SHA-1", _SLOW, syntax=b"script"),
+    sub("FLUSH", -2, "noscript", "Forget all scripts", _SLOW, syntax="[ASYNC | SYNC]"),
+    sub("HELP", 2, "loading stale", "Print the subcommands", _SLOW),
+    sub("KILL", 2, "noscript allow_busy", "Refused: a script ends by itself at its limit", _SLOW),
+    sub("LOAD", 3, "noscript stale", "Take a script, and return its SHA-1", _SLOW, syntax="script"),
 )
 
-_scripting.add(
+_scripting.command(
     "SCRIPT",
-    script,
     -2,
     "2.6.0",
     "",
-    "",
-    "subcommand [argument ...]",
-    "Keep scripts, to be run by EVALSHA",
+    summary="Keep scripts, to be run by EVALSHA",
+    handler=script,
     kind=Kind.WRITE,
     subcommands=SCRIPT,
 )

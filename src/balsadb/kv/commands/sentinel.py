@@ -4,32 +4,32 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.local import local, sub
-from balsadb.kv.protocol.features import UNSHARED
+from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.protocol.features import PLAIN, UNSHARED
+
+_sentinel = Family("sentinel", level=PLAIN)
 
 SENTINEL: Final = (
-    sub(b"CKQUORUM", 3, b"", b"Say whether enough nodes are there to elect a leader"),
-    sub(b"GET-MASTER-ADDR-BY-NAME", 3, b"", b"Return host and port of the node to connect to"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"IS-MASTER-DOWN-BY-ADDR", 6, b"", b"Return whether a node is out of reach, without a vote"),
-    sub(b"MASTER", 3, b"", b"Describe the node to connect to"),
-    sub(b"MASTERS", 2, b"", b"Describe it under each of its names"),
-    sub(b"MYID", 2, b"", b"Return the node's id"),
-    sub(b"REPLICAS", 3, b"", b"Describe the other nodes as replicas"),
-    sub(b"SENTINELS", 3, b"", b"Describe the other nodes as Sentinels"),
-    sub(b"SLAVES", 3, b"", b"Old name of REPLICAS"),
+    sub("CKQUORUM", 3, "", "Say whether enough nodes are there to elect a leader"),
+    sub("GET-MASTER-ADDR-BY-NAME", 3, "", "Return host and port of the node to connect to"),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("IS-MASTER-DOWN-BY-ADDR", 6, "", "Return whether a node is out of reach, without a vote"),
+    sub("MASTER", 3, "", "Describe the node to connect to"),
+    sub("MASTERS", 2, "", "Describe it under each of its names"),
+    sub("MYID", 2, "", "Return the node's id"),
+    sub("REPLICAS", 3, "", "Describe the other nodes as replicas"),
+    sub("SENTINELS", 3, "", "Describe the other nodes as Sentinels"),
+    sub("SLAVES", 3, "", "Old name of REPLICAS"),
 )
 
-COMMANDS: Final = (
-    local(
-        b"SENTINEL",
-        -2,
-        b"noscript stale",
-        b"Tell clients of Redis Sentinel where the cluster is",
-        group=b"sentinel",
-        since=b"2.8.4",
-        categories=b"slow",
-        subcommands=SENTINEL,
-        level=UNSHARED,
-    ),
+_sentinel.command(
+    "SENTINEL",
+    -2,
+    "2.8.4",
+    "noscript stale",
+    summary="Tell clients of Redis Sentinel where the cluster is",
+    level=UNSHARED,
+    subcommands=SENTINEL,
 )
+
+COMMANDS: Final = _sentinel.commands

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.local import sub
-from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import (
     BAD_NONCE,
@@ -17,6 +16,7 @@ from balsadb.kv.protocol.errors import (
     unknown_subcommand,
     wrong_arity,
 )
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import (
     NAME_BYTES_MAX,
     SEQUENCE_MAX,
@@ -30,6 +30,8 @@ from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.session_record import CommandRecord
 from balsadb.kv.state.sessions import Session
+
+_sessions = Family("sessions", level=PLAIN)
 
 LAST: Final = b"!"
 """A suffix of `ack` that marks the final attempt of a blocking command, after its timeout. Its reply is
@@ -83,8 +85,11 @@ class Attempt:
         return reply
 
 
+@_sessions.command(
+    "ONCE", -5, "0.1.0", "write noscript fast no_multi", "", "id sequence ack command [argument ...]"
+)
 def once(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ONCE id sequence ack command [argument ...]."""
+    """Run a command exactly once in a session, however often it is sent."""
     command = unwrap_once(argv)
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
         return EXEC_WITHOUT_MULTI  # after a MULTI the frontend would have sent ONCE_EXEC instead
@@ -137,66 +142,34 @@ def _open(space: Keyspace, argv: list[bytes]) -> Reply:
     return reply
 
 
-_FAST: Final = b"noscript fast"
-_CHANGE: Final = b"write fast"
+_FAST: Final = "noscript fast"
+_CHANGE: Final = "write fast"
 
 SESSION: Final = (
-    sub(b"CLOSE", 3, _FAST, b"End a session; its sequence numbers never run again", _CHANGE, syntax=b"id"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands"),
-    sub(b"INFO", 3, _FAST, b"Return time left, floor and kept replies of a session", _CHANGE, syntax=b"id"),
-    sub(b"KEEPALIVE", 3, _FAST, b"Let a session live for another ttl", _CHANGE, syntax=b"id"),
+    sub("CLOSE", 3, _FAST, "End a session; its sequence numbers never run again", _CHANGE, syntax="id"),
+    sub("HELP", 2, "loading stale", "Print the subcommands"),
+    sub("INFO", 3, _FAST, "Return time left, floor and kept replies of a session", _CHANGE, syntax="id"),
+    sub("KEEPALIVE", 3, _FAST, "Let a session live for another ttl", _CHANGE, syntax="id"),
     sub(
-        b"OPEN",
+        "OPEN",
         4,
         _FAST,
-        b"Return the id of a new session, or of the living one with this nonce",
-        b"write fast",
-        syntax=b"nonce ttl-ms",
+        "Return the id of a new session, or of the living one with this nonce",
+        "write fast",
+        syntax="nonce ttl-ms",
     ),
 )
 _SUBCOMMANDS: Final = {subcommand.name: subcommand for subcommand in SESSION}
 
 
-def _command(
-    name: bytes,
-    arity: int,
-    summary: bytes,
-    syntax: bytes,
-    handler: Handler,
-    subcommands: tuple[Subcommand, ...] = (),
-) -> Command:
-    return Command(
-        name=name,
-        arity=arity,
-        flags=(b"write", b"noscript", b"fast", b"no_multi"),
-        first_key=0,
-        last_key=0,
-        step=0,
-        kind=Kind.WRITE,
-        handler=handler,
-        summary=summary,
-        group=b"sessions",
-        since=b"0.1.0",
-        categories=(b"write", b"fast"),
-        syntax=syntax,
-        subcommands=subcommands,
-    )
-
-
-COMMANDS: Final = (
-    _command(
-        b"ONCE",
-        -5,
-        b"Run a command exactly once in a session, however often it is sent",
-        b"id sequence ack command [argument ...]",
-        once,
-    ),
-    _command(
-        b"SESSION",
-        -2,
-        b"Open, keep and close sessions, in which ONCE runs commands",
-        b"subcommand [argument ...]",
-        session,
-        SESSION,
-    ),
+_sessions.command(
+    "SESSION",
+    -2,
+    "0.1.0",
+    "write noscript fast no_multi",
+    summary="Open, keep and close sessions, in which ONCE runs commands",
+    handler=session,
+    subcommands=SESSION,
 )
+
+COMMANDS: Final = _sessions.commands

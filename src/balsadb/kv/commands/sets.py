@@ -8,6 +8,7 @@ from balsadb.kv.commands.arguments import check_lookups, check_reply, take_count
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.operands import Operand, find_operands
+from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import LOOKUPS_MAX
@@ -33,7 +34,9 @@ def _members(members: list[bytes]) -> SetReply:
     return SetReply(list(members))
 
 
-@_set.command("SADD", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key member [member ...]")
+@_set.command(
+    "SADD", -3, "1.0.0", "write denyoom fast", "1:RW insert", "key member [member ...]", prefetch=Items(SET)
+)
 def sadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add members and return how many of them are new."""
     space.spend(sum(len(word) for word in argv))
@@ -41,7 +44,15 @@ def sadd(space: Keyspace, argv: list[bytes]) -> Reply:
     return sum([tree.add(member) for member in argv[2:]])
 
 
-@_set.command("SREM", -3, "1.0.0", "write fast", "1:RW delete", "key member [member ...]")
+@_set.command(
+    "SREM",
+    -3,
+    "1.0.0",
+    "write fast",
+    "1:RW delete",
+    "key member [member ...]",
+    prefetch=Items(SET, removes=True),
+)
 def srem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
@@ -54,14 +65,16 @@ def srem(space: Keyspace, argv: list[bytes]) -> Reply:
     return gone
 
 
-@_set.command("SISMEMBER", 3, "1.0.0", "readonly fast", "1:RO", "key member")
+@_set.command("SISMEMBER", 3, "1.0.0", "readonly fast", "1:RO", "key member", prefetch=Items(SET))
 def sismember(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return 1 if there is such a member."""
     tree = find(space, argv[1])
     return int(tree is not None and tree.get(argv[2]) is not ABSENT)
 
 
-@_set.command("SMISMEMBER", -3, "6.2.0", "readonly fast", "1:RO access", "key member [member ...]")
+@_set.command(
+    "SMISMEMBER", -3, "6.2.0", "readonly fast", "1:RO access", "key member [member ...]", prefetch=Items(SET)
+)
 def smismember(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return 1 or 0 for each member, depending on whether it is in the set."""
     tree = find(space, argv[1])

@@ -182,26 +182,26 @@ def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
 
 _ORDER: Final = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
 _SORTED: Final = "set sortedset list"
-_sorting.add(
+_sorting.command(
     "SORT",
-    partial(_sort, True),
     -2,
     "1.0.0",
     "write denyoom movablekeys",
     "1:RO access; ?:RO access; ?STORE:OW update",
     _ORDER + " [STORE destination]",
     "Return the elements of a list, set or sorted set in order, or store them",
+    handler=partial(_sort, True),
     categories=_SORTED,
 )
-_sorting.add(
+_sorting.command(
     "SORT_RO",
-    partial(_sort, False),
     -2,
     "7.0.0",
     "readonly movablekeys",
     "1:RO access; ?:RO access",
     _ORDER,
     "Return the elements of a list, set or sorted set in order",
+    handler=partial(_sort, False),
     categories=_SORTED,
 )
 

@@ -170,25 +170,25 @@ for _command, _since, _what in (
     (b"ZDIFF", "6.2.0", "of the first sorted set that none of the others has"),
 ):
     _options = "" if _command == b"ZDIFF" else " [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]"
-    _zset.add(
+    _zset.command(
         _command.decode(),
-        partial(_tell, _command),
         -3,
         "6.2.0",
         "readonly movablekeys",
         "1#:RO access",
         f"numkeys key [key ...]{_options} [WITHSCORES]",
         f"Return the members {_what}",
+        handler=partial(_tell, _command),
     )
-    _zset.add(
+    _zset.command(
         _command.decode() + "STORE",
-        partial(_store, _command),
         -4,
         _since,
         "write denyoom movablekeys",
         "1:OW update; 2#:RO access",
         f"destination numkeys key [key ...]{_options}",
         f"Store the members {_what}, and return how many they are",
+        handler=partial(_store, _command),
     )
 
 

@@ -10,6 +10,7 @@ from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.lists import take_mpop
+from balsadb.kv.commands.prefetch import Items, Members, Positions
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
@@ -61,6 +62,7 @@ def reply_scored(found: list[tuple[bytes, float]], with_scores: bool) -> Reply:
     "write denyoom fast",
     "1:RW update",
     "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
+    prefetch=Members(scored=True),
 )
 def zadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set the scores of members, and return how many members are new."""
@@ -140,7 +142,9 @@ def zincrby(space: Keyspace, argv: list[bytes]) -> Reply:
     return _add(space, argv, 2, {b"INCR"})
 
 
-@_zset.command("ZREM", -3, "1.2.0", "write fast", "1:RW delete", "key member [member ...]")
+@_zset.command(
+    "ZREM", -3, "1.2.0", "write fast", "1:RW delete", "key member [member ...]", prefetch=Members()
+)
 def zrem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
@@ -152,14 +156,22 @@ def zrem(space: Keyspace, argv: list[bytes]) -> Reply:
     return gone
 
 
-@_zset.command("ZSCORE", 3, "1.2.0", "readonly fast", "1:RO access", "key member")
+@_zset.command("ZSCORE", 3, "1.2.0", "readonly fast", "1:RO access", "key member", prefetch=Items(SORTED_SET))
 def zscore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the score of a member, or nil."""
     ranking = find(space, argv[1])
     return None if ranking is None else ranking.score(argv[2])
 
 
-@_zset.command("ZMSCORE", -3, "6.2.0", "readonly fast", "1:RO access", "key member [member ...]")
+@_zset.command(
+    "ZMSCORE",
+    -3,
+    "6.2.0",
+    "readonly fast",
+    "1:RO access",
+    "key member [member ...]",
+    prefetch=Items(SORTED_SET),
+)
 def zmscore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the scores of several members, nil for each one absent."""
     ranking = find(space, argv[1])
@@ -185,15 +197,16 @@ def _rank(backwards: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 for _name, _backwards, _from in (("ZRANK", False, "lowest"), ("ZREVRANK", True, "highest")):
-    _zset.add(
+    _zset.command(
         _name,
-        partial(_rank, _backwards),
         -3,
         "2.0.0",
         "readonly fast",
         "1:RO access",
         "key member [WITHSCORE]",
         f"Return the rank of a member, from the {_from} score on, or nil",
+        handler=partial(_rank, _backwards),
+        prefetch=Members(),
     )
 
 
@@ -327,6 +340,7 @@ class _Range:
     "readonly",
     "1:RO access",
     "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+    prefetch=Positions(SORTED_SET, 4, tree=1),
 )
 def zrange(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the members in a rank, score or lexicographic range."""
@@ -349,15 +363,15 @@ for _name, _by, _backwards, _since, _syntax in (
     ("ZREVRANGEBYLEX", b"BYLEX", True, "2.8.9", "key max min [LIMIT offset count]"),
 ):
     _what = {b"RANK": "ranks", b"BYSCORE": "scores", b"BYLEX": "names"}[_by]
-    _zset.add(
+    _zset.command(
         _name,
-        partial(_older_range, _by, _backwards),
         -4,
         _since,
         "readonly",
         "1:RO access",
         _syntax,
         f"Return the members of some {_what}{', the highest first' if _backwards else ''}, as ZRANGE does",
+        handler=partial(_older_range, _by, _backwards),
     )
 
 
@@ -482,15 +496,15 @@ def _pop(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
-    _zset.add(
+    _zset.command(
         _name,
-        partial(_pop, _lowest),
         -2,
         "5.0.0",
         "write fast",
         "1:RW access delete",
         "key [count]",
         f"Remove the members with the {'lowest' if _lowest else 'highest'} scores and return both",
+        handler=partial(_pop, _lowest),
     )
 
 
@@ -521,15 +535,15 @@ def _pop_or_wait(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 for _name, _lowest in (("BZPOPMIN", True), ("BZPOPMAX", False)):
-    _zset.add(
+    _zset.command(
         _name,
-        partial(_pop_or_wait, _lowest),
         -3,
         "5.0.0",
         "write noscript blocking fast",
         "1..-2:RW access delete",
         "key [key ...] timeout",
         f"Do what {_name[1:]} does with the first sorted set that has a member, or wait for one",
+        handler=partial(_pop_or_wait, _lowest),
     )
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
+from balsadb.kv.commands.prefetch import Prefetch
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.reply import Reply
@@ -15,6 +16,11 @@ from balsadb.kv.state.keyspace import Keyspace
 Handler: TypeAlias = Callable[[Keyspace, list[bytes]], Reply]
 """Runs one command whose arity fits. Makes all its changes or, on a refusal, none (rule S4), which it returns
 or raises as `CommandFailed`; it raises nothing else."""
+CATEGORIES: Final = tuple(
+    b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
+    b"slow blocking dangerous connection transaction scripting".split()
+)
+"""The ACL categories of Redis 7, in its order, so that its rules can be imported. Some are empty here."""
 
 
 class Kind(IntEnum):
@@ -73,37 +79,21 @@ class Command:
     """Version of Redis that had it first; of BalsaDB for our own."""
     categories: tuple[bytes, ...]
     """ACL categories without their `@`."""
-    key_access: tuple[bytes, ...] = ()
-    """How it uses its keys, in the words of Redis 7 key specifications; empty when there are no keys."""
-    key_notes: bytes = b""
-    """A remark on `key_access`; empty for none."""
-    tips: tuple[bytes, ...] = ()
-    subcommands: tuple[Subcommand, ...] = ()
+    tips: tuple[bytes, ...]
+    subcommands: tuple[Subcommand, ...]
     """Sorted by name."""
-    syntax: bytes = b""
+    syntax: bytes
     """Its arguments as the documentation shows them."""
-    last_key_access: tuple[bytes, ...] = ()
-    """How it uses its last key, where that is not as it uses the others."""
-    specs: tuple[KeySpec, ...] = ()
-    """Where its keys stand; made of the fields above where those say all."""
-    waits: bool = False
-    """True when it may wait until one of its keys has something for it."""
-    level: int = PLAIN
-    """From which feature level on it exists (`kv.protocol.features`)."""
-    unlogged: bool = False
-    """True for a READ whose answer depends on its node or on chance: never in the log (rule S4)."""
-
-    def __post_init__(self) -> None:
-        if self.first_key and not self.specs:
-            # The last key is counted from the first one, unless it is counted from the end.
-            last = self.last_key - self.first_key if self.last_key > 0 else self.last_key
-            if not self.last_key_access:
-                self.specs = (
-                    KeySpec(self.key_access, self.first_key, last, self.step, notes=self.key_notes),
-                )
-            else:
-                first = KeySpec(self.key_access, self.first_key, notes=self.key_notes)
-                self.specs = first, KeySpec(self.last_key_access, self.last_key)
+    specs: tuple[KeySpec, ...]
+    """Where its keys are and how it uses them."""
+    waits: bool
+    """True for a blocking command that the state machine runs."""
+    level: int
+    """The feature level that introduced it (`kv.protocol.features`)."""
+    unlogged: bool
+    """True for a READ whose reply is node-local or random, and so must never be in the log (rule S4)."""
+    prefetch: Prefetch
+    """What to load into the cache before it runs."""
 
     def check_arity(self, argc: int) -> bool:
         """Tell whether `argc` words, the name among them, suit this command."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.stream_reading import no_group
 from balsadb.kv.commands.streams import find, own, take_id, take_interval
@@ -42,35 +41,35 @@ _NO_KEY: Final = ErrorReply(
 )
 _BUSY: Final = ErrorReply(b"BUSYGROUP Consumer Group name already exists")
 
-_SLOW: Final = b"stream slow"
-_CHANGE: Final = b"write stream slow"
+_SLOW: Final = "stream slow"
+_CHANGE: Final = "write stream slow"
 XGROUP: Final = (
     sub(
-        b"CREATE",
+        "CREATE",
         -5,
-        b"write denyoom",
-        b"Make a group that reads from an id on",
+        "write denyoom",
+        "Make a group that reads from an id on",
         _CHANGE,
-        syntax=b"key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]",
+        syntax="key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]",
     ),
-    sub(b"CREATECONSUMER", 5, b"write denyoom", b"Make a consumer", _CHANGE, syntax=b"key group consumer"),
+    sub("CREATECONSUMER", 5, "write denyoom", "Make a consumer", _CHANGE, syntax="key group consumer"),
     sub(
-        b"DELCONSUMER",
+        "DELCONSUMER",
         5,
-        b"write",
-        b"Delete a consumer and what is pending with it",
+        "write",
+        "Delete a consumer and what is pending with it",
         _CHANGE,
-        syntax=b"key group consumer",
+        syntax="key group consumer",
     ),
-    sub(b"DESTROY", 4, b"write", b"Delete a group", _CHANGE, syntax=b"key group"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", _SLOW),
+    sub("DESTROY", 4, "write", "Delete a group", _CHANGE, syntax="key group"),
+    sub("HELP", 2, "loading stale", "Print the subcommands", _SLOW),
     sub(
-        b"SETID",
+        "SETID",
         -5,
-        b"write",
-        b"Let a group read from another id on",
+        "write",
+        "Let a group read from another id on",
         _CHANGE,
-        syntax=b"key group id | $ [ENTRIESREAD entries-read]",
+        syntax="key group id | $ [ENTRIESREAD entries-read]",
     ),
 )
 
@@ -368,15 +367,14 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     return [show_id(then or FIRST), claimed, deleted]
 
 
-_stream.add(
+_stream.command(
     "XGROUP",
-    xgroup,
     -2,
     "5.0.0",
     "",
     "2:RW insert",
-    "subcommand [argument ...]",
-    "Administer groups of consumers",
+    summary="Administer groups of consumers",
+    handler=xgroup,
     kind=Kind.WRITE,
     subcommands=XGROUP,
 )

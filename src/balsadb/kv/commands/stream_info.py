@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
-from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.local import sub
+from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_entries
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
@@ -35,23 +34,16 @@ _stream = Family("stream")
 
 XINFO: Final = (
     sub(
-        b"CONSUMERS",
+        "CONSUMERS",
         4,
-        b"readonly",
-        b"Describe the consumers of a group",
-        b"read stream slow",
-        syntax=b"key group",
+        "readonly",
+        "Describe the consumers of a group",
+        "read stream slow",
+        syntax="key group",
     ),
-    sub(b"GROUPS", 3, b"readonly", b"Describe the groups of a stream", b"read stream slow", syntax=b"key"),
-    sub(b"HELP", 2, b"loading stale", b"Print the subcommands", b"stream slow"),
-    sub(
-        b"STREAM",
-        -3,
-        b"readonly",
-        b"Describe a stream",
-        b"read stream slow",
-        syntax=b"key [FULL [COUNT count]]",
-    ),
+    sub("GROUPS", 3, "readonly", "Describe the groups of a stream", "read stream slow", syntax="key"),
+    sub("HELP", 2, "loading stale", "Print the subcommands", "stream slow"),
+    sub("STREAM", -3, "readonly", "Describe a stream", "read stream slow", syntax="key [FULL [COUNT count]]"),
 )
 _SHOWN: Final = 10
 """The default COUNT of XINFO STREAM FULL."""
@@ -185,15 +177,14 @@ def _describe_consumer(space: Keyspace, consumer: list[Any]) -> Reply:
     )
 
 
-_stream.add(
+_stream.command(
     "XINFO",
-    xinfo,
     -2,
     "5.0.0",
     "",
     "2:RO access",
-    "subcommand [argument ...]",
-    "Describe streams, groups and consumers",
+    summary="Describe streams, groups and consumers",
+    handler=xinfo,
     kind=Kind.READ,
     subcommands=XINFO,
 )

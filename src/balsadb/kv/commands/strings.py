@@ -4,20 +4,46 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
-from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import Record
 
+_string = Family("string", level=PLAIN)
+
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 
 
+class _SetPrefetch(Prefetch):
+    """SET needs the old value only for GET and IFEQ, and nothing at all without options."""
+
+    def is_blind(self, argv: list[bytes]) -> bool:
+        return len(argv) == 3
+
+    def need(self, argv: list[bytes]) -> Need:
+        return Need.VALUE if any(word[:5].upper() in (b"GET", b"IFEQ") for word in argv[3:]) else Need.HEADER
+
+
+@_string.command(
+    "SET",
+    -3,
+    "1.0.0",
+    "write denyoom",
+    "1:RW access update variable_flags",
+    "key value [NX | XX | IFEQ value] [GET] "
+    "[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
+    notes="Reads the old value only with GET",
+    prefetch=_SetPrefetch(),
+)
 def set_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SET key value, and whatever options."""
+    """Store a value under a key; with NX only if it is absent, with XX only if present, with IFEQ only if it
+    has a certain value."""
     if len(argv) == 3:
         return space.write(argv[1], argv[2]) or _OK
     options = parse_options(argv[3:], setting=True)
@@ -48,39 +74,15 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
     return old if options.old else OK
 
 
-def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SETNX key value."""
-    if space.header(argv[1]) is not None:
-        return 0
-    refusal = space.write(argv[1], argv[2])
-    return 1 if refusal is None else refusal
-
-
-def getset(space: Keyspace, argv: list[bytes]) -> Reply:
-    """GETSET key value."""
-    former = space.string(argv[1])
-    refusal = space.replace(argv[1], argv[2], 0, former)
-    if refusal is not None:
-        return refusal
-    return None if former is None else former[0]
-
-
-def getdel(space: Keyspace, argv: list[bytes]) -> Reply:
-    """GETDEL key."""
-    record = space.string(argv[1])
-    if record is None:
-        return None
-    refusal = space.remove_all({argv[1]: record})
-    return record[0] if refusal is None else refusal
-
-
+@_string.command("GET", 2, "1.0.0", "readonly fast", "1:RO access", "key")
 def get(space: Keyspace, argv: list[bytes]) -> Reply:
-    """GET key."""
+    """Return the value of a key, or nil when there is none."""
     return space.value(argv[1])
 
 
+@_string.command("APPEND", 3, "2.0.0", "write denyoom fast", "1:RW insert", "key value")
 def append(space: Keyspace, argv: list[bytes]) -> Reply:
-    """APPEND key value."""
+    """Add to the end of a key's value, which is empty when absent, and return the new length."""
     former = space.string(argv[1])
     if former is not None and len(former[0]) + len(argv[2]) > VALUE_BYTES_MAX:
         return VALUE_TOO_LONG  # checked early: the copy of a failed APPEND is not charged
@@ -88,16 +90,18 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
     return space.update(argv[1], value, former) or len(value)
 
 
+@_string.command("STRLEN", 2, "2.2.0", "readonly fast", "1:RO", "key", prefetch=Headers())
 def strlen(space: Keyspace, argv: list[bytes]) -> Reply:
-    """STRLEN key."""
+    """Return how many bytes a key's value has; 0 when there is none."""
     record = space.header(argv[1])
     if record is None:
         return 0
     return WRONG_TYPE if isinstance(record[0], Collection) else len(record[0])
 
 
+@_string.command("MGET", -2, "1.0.0", "readonly fast", "1..-1:RO access", "key [key ...]")
 def mget(space: Keyspace, argv: list[bytes]) -> Reply:
-    """MGET key [key ...]."""
+    """Return the values of several keys, nil for each one absent."""
     values: list[Reply] = []
     size = 0
     for key in argv[1:]:
@@ -113,15 +117,34 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
     return values
 
 
+@_string.command(
+    "MSET",
+    -3,
+    "1.0.1",
+    "write denyoom",
+    "1..-1/2:OW update",
+    "key value [key value ...]",
+    prefetch=Overwrite(),
+)
 def mset(space: Keyspace, argv: list[bytes]) -> Reply:
-    """MSET key value [key value ...]."""
+    """Store several values under their keys, all at once."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"mset")
     return space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True))) or OK
 
 
+@_string.command(
+    "MSETNX",
+    -3,
+    "1.0.1",
+    "write denyoom",
+    "1..-1/2:OW insert",
+    "key value [key value ...]",
+    tips="request_policy:multi_shard response_policy:agg_min",
+    prefetch=Headers(),
+)
 def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """MSETNX key value [key value ...]."""
+    """Store several values if none of the keys is present; return 1 if it did."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"msetnx")
     if any(space.header(key) is not None for key in argv[1::2]):
@@ -130,173 +153,33 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     return 1 if refusal is None else refusal
 
 
-_WRITE: Final = (b"write", b"denyoom")
-_FAST_WRITE: Final = (b"write", b"denyoom", b"fast")
-_READ: Final = (b"readonly", b"fast")
+@_string.command("SETNX", 3, "1.0.0", "write denyoom fast", "1:OW insert", "key value", prefetch=Headers())
+def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Store a value if the key is absent; return 1 if it did."""
+    if space.header(argv[1]) is not None:
+        return 0
+    refusal = space.write(argv[1], argv[2])
+    return 1 if refusal is None else refusal
 
-COMMANDS: Final = (
-    Command(
-        name=b"SET",
-        arity=-3,
-        flags=_WRITE,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=set_,
-        summary=b"Store a value under a key; with NX only if it is absent, with XX only if present, "
-        b"with IFEQ only if it has a certain value",
-        group=b"string",
-        since=b"1.0.0",
-        categories=(b"write", b"string", b"slow"),
-        key_access=(b"RW", b"access", b"update", b"variable_flags"),
-        key_notes=b"Reads the old value only with GET",
-        syntax=b"key value [NX | XX | IFEQ value] [GET] "
-        b"[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
-    ),
-    Command(
-        name=b"GET",
-        arity=2,
-        flags=_READ,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.READ,
-        handler=get,
-        summary=b"Return the value of a key, or nil when there is none",
-        group=b"string",
-        since=b"1.0.0",
-        categories=(b"read", b"string", b"fast"),
-        key_access=(b"RO", b"access"),
-        syntax=b"key",
-    ),
-    Command(
-        name=b"APPEND",
-        arity=3,
-        flags=_FAST_WRITE,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=append,
-        summary=b"Add to the end of a key's value, which is empty when absent, and return the new length",
-        group=b"string",
-        since=b"2.0.0",
-        categories=(b"write", b"string", b"fast"),
-        key_access=(b"RW", b"insert"),
-        syntax=b"key value",
-    ),
-    Command(
-        name=b"STRLEN",
-        arity=2,
-        flags=_READ,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.READ,
-        handler=strlen,
-        summary=b"Return how many bytes a key's value has; 0 when there is none",
-        group=b"string",
-        since=b"2.2.0",
-        categories=(b"read", b"string", b"fast"),
-        key_access=(b"RO",),
-        syntax=b"key",
-    ),
-    Command(
-        name=b"MGET",
-        arity=-2,
-        flags=_READ,
-        first_key=1,
-        last_key=-1,
-        step=1,
-        kind=Kind.READ,
-        handler=mget,
-        summary=b"Return the values of several keys, nil for each one absent",
-        group=b"string",
-        since=b"1.0.0",
-        categories=(b"read", b"string", b"fast"),
-        key_access=(b"RO", b"access"),
-        syntax=b"key [key ...]",
-    ),
-    Command(
-        name=b"MSET",
-        arity=-3,
-        flags=_WRITE,
-        first_key=1,
-        last_key=-1,
-        step=2,
-        kind=Kind.WRITE,
-        handler=mset,
-        summary=b"Store several values under their keys, all at once",
-        group=b"string",
-        since=b"1.0.1",
-        categories=(b"write", b"string", b"slow"),
-        key_access=(b"OW", b"update"),
-        syntax=b"key value [key value ...]",
-    ),
-    Command(
-        name=b"MSETNX",
-        arity=-3,
-        flags=_WRITE,
-        first_key=1,
-        last_key=-1,
-        step=2,
-        kind=Kind.WRITE,
-        handler=msetnx,
-        summary=b"Store several values if none of the keys is present; return 1 if it did",
-        group=b"string",
-        since=b"1.0.1",
-        categories=(b"write", b"string", b"slow"),
-        key_access=(b"OW", b"insert"),
-        syntax=b"key value [key value ...]",
-        tips=(b"request_policy:multi_shard", b"response_policy:agg_min"),
-    ),
-    Command(
-        name=b"SETNX",
-        arity=3,
-        flags=_FAST_WRITE,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=setnx,
-        summary=b"Store a value if the key is absent; return 1 if it did",
-        group=b"string",
-        since=b"1.0.0",
-        categories=(b"write", b"string", b"fast"),
-        key_access=(b"OW", b"insert"),
-        syntax=b"key value",
-    ),
-    Command(
-        name=b"GETSET",
-        arity=3,
-        flags=_FAST_WRITE,
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=getset,
-        summary=b"Store a value and return the old one",
-        group=b"string",
-        since=b"1.0.0",
-        categories=(b"write", b"string", b"fast"),
-        key_access=(b"RW", b"access", b"update"),
-        syntax=b"key value",
-    ),
-    Command(
-        name=b"GETDEL",
-        arity=2,
-        flags=(b"write", b"fast"),
-        first_key=1,
-        last_key=1,
-        step=1,
-        kind=Kind.WRITE,
-        handler=getdel,
-        summary=b"Remove a key and return its value",
-        group=b"string",
-        since=b"6.2.0",
-        categories=(b"write", b"string", b"fast"),
-        key_access=(b"RW", b"access", b"delete"),
-        syntax=b"key",
-    ),
-)
+
+@_string.command("GETSET", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key value")
+def getset(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Store a value and return the old one."""
+    former = space.string(argv[1])
+    refusal = space.replace(argv[1], argv[2], 0, former)
+    if refusal is not None:
+        return refusal
+    return None if former is None else former[0]
+
+
+@_string.command("GETDEL", 2, "6.2.0", "write fast", "1:RW access delete", "key")
+def getdel(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Remove a key and return its value."""
+    record = space.string(argv[1])
+    if record is None:
+        return None
+    refusal = space.remove_all({argv[1]: record})
+    return record[0] if refusal is None else refusal
+
+
+COMMANDS: Final = _string.commands

@@ -8,88 +8,74 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.local import local
-from balsadb.kv.commands.spec import Command, Kind
+from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.prefetch import Headers
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
 
+_transactions = Family("transactions", level=PLAIN)
 
+
+_transactions.command(
+    "MULTI",
+    1,
+    "1.2.0",
+    "noscript loading stale fast allow_busy",
+    summary="Begin a transaction: queue the commands that follow",
+    kind=Kind.TRANSACTION,
+)
+_transactions.command(
+    "EXEC",
+    1,
+    "1.2.0",
+    "noscript loading stale skip_slowlog",
+    summary="Run the queued commands as one, with nothing in between",
+    kind=Kind.TRANSACTION,
+)
+_transactions.command(
+    "DISCARD",
+    1,
+    "2.0.0",
+    "noscript loading stale fast allow_busy",
+    summary="Forget the queued commands",
+    kind=Kind.TRANSACTION,
+)
+_transactions.command(
+    "WATCH",
+    -2,
+    "2.2.0",
+    "noscript loading stale fast allow_busy",
+    "1..-1:RO",
+    "key [key ...]",
+    "Let the next EXEC do nothing if one of the keys has changed until then",
+    kind=Kind.TRANSACTION,
+)
+_transactions.command(
+    "UNWATCH",
+    1,
+    "2.2.0",
+    "noscript loading stale fast allow_busy",
+    summary="Forget the watched keys",
+    kind=Kind.TRANSACTION,
+)
+
+
+@_transactions.command(
+    "RAFT.VERSIONS",
+    -2,
+    "0.1.0",
+    "readonly no_multi",
+    "1..-1:RO",
+    "key [key ...]",
+    group="raft",
+    categories="fast",
+    prefetch=Headers(),
+)
 def versions(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.VERSIONS key [key ...]."""
+    """Internal: return the versions that WATCH compares."""
     return [space.version(key) for key in argv[1:]]
 
 
-COMMANDS: Final = (
-    local(
-        b"MULTI",
-        1,
-        b"noscript loading stale fast allow_busy",
-        b"Begin a transaction: queue the commands that follow",
-        group=b"transactions",
-        since=b"1.2.0",
-        categories=b"fast transaction",
-        kind=Kind.TRANSACTION,
-    ),
-    local(
-        b"EXEC",
-        1,
-        b"noscript loading stale skip_slowlog",
-        b"Run the queued commands as one, with nothing in between",
-        group=b"transactions",
-        since=b"1.2.0",
-        categories=b"slow transaction",
-        kind=Kind.TRANSACTION,
-    ),
-    local(
-        b"DISCARD",
-        1,
-        b"noscript loading stale fast allow_busy",
-        b"Forget the queued commands",
-        group=b"transactions",
-        since=b"2.0.0",
-        categories=b"fast transaction",
-        kind=Kind.TRANSACTION,
-    ),
-    Command(
-        name=b"WATCH",
-        arity=-2,
-        flags=(b"noscript", b"loading", b"stale", b"fast", b"allow_busy"),
-        first_key=1,
-        last_key=-1,
-        step=1,
-        kind=Kind.TRANSACTION,
-        handler=None,
-        summary=b"Let the next EXEC do nothing if one of the keys has changed until then",
-        group=b"transactions",
-        since=b"2.2.0",
-        categories=(b"fast", b"transaction"),
-        key_access=(b"RO",),
-        syntax=b"key [key ...]",
-    ),
-    local(
-        b"UNWATCH",
-        1,
-        b"noscript loading stale fast allow_busy",
-        b"Forget the watched keys",
-        group=b"transactions",
-        since=b"2.2.0",
-        categories=b"fast transaction",
-        kind=Kind.TRANSACTION,
-    ),
-    Command(
-        name=b"RAFT.VERSIONS",
-        arity=-2,
-        flags=(b"readonly", b"no_multi"),
-        first_key=1,
-        last_key=-1,
-        step=1,
-        kind=Kind.READ,
-        handler=versions,
-        summary=b"Internal: return the versions that WATCH compares",
-        group=b"raft",
-        since=b"0.1.0",
-        categories=(b"read", b"fast"),
-        key_access=(b"RO",),
-        syntax=b"key [key ...]",
-    ),
-)
+COMMANDS: Final = _transactions.commands

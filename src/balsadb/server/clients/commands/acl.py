@@ -5,7 +5,8 @@ from __future__ import annotations
 from secrets import token_hex
 from typing import Final
 
-from balsadb.kv.apply.permissions import CATEGORIES, commands_of
+from balsadb.kv.apply.permissions import commands_of
+from balsadb.kv.commands.spec import CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
 from balsadb.kv.protocol.numbers import integer
