@@ -1,15 +1,14 @@
-"""What servers say to each other, as pure functions of bytes.
+"""The peer protocol between servers, as pure functions of bytes.
 
-A connection between two servers has one direction. The dialler says `Hello`: which cluster, which node, which
-data directory. The other side answers `Welcome`, or `Refused` with a sentence, and says nothing more.
-After a
-welcome the dialler sends frames of Raft messages until the connection closes. With a shared secret both prove
-before the answer that they know it (`proof.py`).
+A peer connection is one-directional. The dialler sends `Hello`, with its cluster, node id and store id. The
+listener answers `Welcome`, or `Refused` with a reason, and sends nothing more. After a welcome, the dialler
+sends frames of Raft messages until the connection closes. With a shared secret, both sides also prove during
+the handshake that they know it (`proof.py`).
 
-Each frame has a length, a checksum, a group and a type; its body is MessagePack, decoded by msgspec straight
-into the types of `raft/messages.py`. The length is checked before anything is kept (4 KiB before the hello,
-72 MiB after), the checksum before anything is decoded, and types and ranges while decoding. So a port
-scanner, a browser, a wrong version or a broken network card closes one connection and does nothing else.
+Each frame has a length, a checksum, a group and a type. Its body is MessagePack, which msgspec decodes
+straight into the types of `raft/messages.py`. The length is checked before anything is buffered (4 KiB before
+the hello, 72 MiB after), the checksum before decoding, and types and ranges while decoding. So a port
+scanner, a browser, a wrong version or a faulty network card costs one connection and nothing else.
 
 What is checked where:
 
@@ -18,7 +17,6 @@ What is checked where:
     server          protocol version, cluster, node and store ids in the hello
     raft            removed members, terms, indexes against the log, and the bytes of each entry
 
-Encryption is not done here: TLS lies below, if it is used (`server/peers/trust.py`). A checksum guards
-against accidents, not against attacks; without TLS nothing protects what follows the greeting against an
-attacker on the path.
+Encryption is left to TLS, if it is used (`server/peers/trust.py`). The checksum detects accidents, not
+attacks: without TLS, nothing after the handshake is protected against an attacker on the path.
 """

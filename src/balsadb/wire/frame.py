@@ -1,4 +1,4 @@
-"""Frames: how greetings and Raft messages lie on a connection between two servers.
+"""The framing of handshake and Raft messages on a peer connection.
 
     offset  size  field
     0       4     length of what follows the checksum, little endian
@@ -7,8 +7,8 @@
     10      1     frame type
     11      ...   body, MessagePack: a greeting, or an array of Raft messages
 
-A frame carries as many messages as a node has for a peer at the end of a turn, so that header, checksum and
-system call are paid once.
+A frame carries all messages that a node has for a peer at the end of a turn, so that they share one header,
+checksum and system call.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ __all__ = [
 ]
 
 GREETING_BYTES_MAX: Final = 4 * 1024
-"""Length of a frame before the hello was accepted: a stranger gets no more memory than this."""
+"""Maximum frame length before the hello is accepted, which bounds an unauthenticated peer's memory."""
 FRAME_BYTES_MAX = 72 * 1024 * 1024
-"""Length of any frame: one entry of the largest payload (64 MiB) with room to spare."""
+"""Maximum frame length: one entry with the largest payload (64 MiB), plus a margin."""
 MESSAGES_MAX = 65_536
-"""Messages in one frame. Neither is `Final`, so that tests reach them in compiled code, too."""
+"""Maximum messages per frame. This and `FRAME_BYTES_MAX` aren't `Final`, so that tests can patch them."""
 
 _LENGTH_CHECKSUM: Final = struct.Struct("<II")
 _GROUP_TYPE: Final = struct.Struct("<HB")
@@ -70,10 +70,10 @@ _GREETING_DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Greeting]]] = {
     number: msgspec.msgpack.Decoder(greeting) for greeting, number in _GREETING_TYPES.items()
 }
 _TLS_RECORDS: Final = (b"\x16\x03", b"\x15\x03")
-"""How a TLS handshake and a TLS alert begin: lengths far beyond those of any greeting."""
+"""The first bytes of a TLS handshake and of a TLS alert, to recognize a peer that speaks TLS."""
 
 _Frame: TypeAlias = Greeting | tuple[Message, ...] | Transfer
-"""What a frame says."""
+"""The decoded content of a frame."""
 
 _encode_body: Final = msgspec.msgpack.Encoder().encode
 _message_decoder: Final[msgspec.msgpack.Decoder[tuple[Message, ...]]] = msgspec.msgpack.Decoder(
@@ -90,7 +90,7 @@ def _encode_frame(group: int, frame_type: int, body: bytes) -> bytes:
 
 
 def encode_handshake(greeting: Greeting, group: int = 0) -> bytes:
-    """Encode a greeting as one frame. Raises ValueError when its texts are too long."""
+    """Encode a handshake message as one frame. Raises ValueError if its strings are too long."""
     if isinstance(greeting, Refused):
         greeting = greeting.cut()
     frame = _encode_frame(group, _GREETING_TYPES[type(greeting)], _encode_body(greeting))
@@ -111,17 +111,17 @@ def encode_messages(messages: Sequence[Message], group: int = 0) -> bytes:
 
 
 def encode_transfer(frame: Transfer, group: int = 0) -> bytes:
-    """Encode a step of a transfer of the state as one frame."""
+    """Encode one message of a snapshot transfer as a frame."""
     return _encode_frame(group, _TYPE_TRANSFER, _encode_body(frame))
 
 
 class FrameDecoder:
     """The receiving side of one connection.
 
-    With `handshake` it takes one greeting and then waits for `expect`, which says who is at the other end;
-    bytes that come before that are kept, within the limit of a greeting. After `expect`, or without
-    `handshake`, it takes frames of messages. `feed` raises ProtocolError on anything else; the connection
-    must then be closed.
+    With `handshake`, it decodes one handshake message and then waits for `expect`, which identifies the peer.
+    Bytes that arrive in between are buffered, up to `GREETING_BYTES_MAX`. After `expect`, or without
+    `handshake`, it decodes frames of Raft messages. `feed` raises ProtocolError on anything else, and the
+    connection must then be closed.
     """
 
     __slots__ = (
@@ -140,20 +140,20 @@ class FrameDecoder:
     def __init__(self, handshake: bool = True, group: int = 0) -> None:
         self._group = group
         self._handshake = handshake
-        """True until `expect`: only a greeting may come."""
+        """True until `expect`, while only handshake messages are allowed."""
         self._greeted = False
-        """True when the greeting has come."""
+        """True once the expected handshake message has arrived."""
         self._type = _TYPE_MESSAGES
-        """Type of the frames that are taken after the greeting."""
+        """The frame type that is accepted after the handshake."""
         self._source: NodeId | None = None
-        """The node whose messages are taken; None: any (without handshake, until `expect`)."""
+        """The only node whose messages are accepted; None accepts any."""
         self._target: NodeId | None = None
         self._held = b""
-        """Less than the header of a frame, or what came behind a greeting."""
+        """A partial frame header, or the bytes that followed a handshake message."""
         self._begun = Pieces()
         """The beginning of an unfinished frame whose header is there."""
         self._need = 0
-        """Bytes of that frame; 0 when there is none."""
+        """Total length of the unfinished frame; 0 when there is none."""
         self.misaddressed = 0
         """Messages dropped because they came from or were meant for another node (bad input 40)."""
 
@@ -165,11 +165,11 @@ class FrameDecoder:
         self._handshake = False
 
     def expect_greeting(self) -> None:
-        """Take one more greeting, before messages or a transfer."""
+        """Accept one more handshake message, before Raft messages or a snapshot transfer."""
         self._greeted = False
 
     def expect_transfer(self) -> None:
-        """Take the frames of a transfer from now on."""
+        """Accept the frames of a snapshot transfer from now on."""
         self._handshake = False
         self._type = _TYPE_TRANSFER
 
@@ -191,9 +191,9 @@ class FrameDecoder:
         return frames
 
     def _continue_frame(self, data: bytes, frames: list[_Frame]) -> int:
-        """Add to the unfinished frame what belongs to it; return the position after that.
+        """Add bytes to the unfinished frame, and return the position after them.
 
-        It takes no more memory than what has come, whatever the frame's length field claims.
+        Memory grows only with the bytes that have arrived, whatever the length field claims.
         """
         begun = self._begun
         missing = self._need - begun.length

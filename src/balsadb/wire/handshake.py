@@ -1,10 +1,11 @@
-"""The greetings that open a connection between two servers.
+"""The handshake messages that open a peer connection.
 
-A hello is answered by a welcome or a refusal. With a shared secret a challenge and a proof come in between,
-and the answer has a proof, too (`proof.py`).
+`Hello` is answered by `Welcome` or `Refused`. With a shared secret, a `Challenge` and a `Proof` come in
+between, and the answer carries a proof too (`proof.py`).
 
-Fields may be added at the end of a greeting but never removed or reordered: a decoder ignores what it does
-not know, so that a newer node's hello can still be read, and refused by its version with a sentence.
+Fields may be appended to a message but never removed or reordered. Decoders ignore unknown fields, so a newer
+node's hello can still be read, and refused for its version with a clear error message. The class names
+`Welcome` and `Refused` are part of the protocol, because the proofs cover them.
 """
 
 from __future__ import annotations
@@ -23,15 +24,15 @@ version would misunderstand."""
 MESSAGES = 0
 """Purpose of a connection that carries Raft messages."""
 STATE = 1
-"""Purpose of a connection over which one state is sent (`transfer.py`)."""
+"""Purpose of a connection that carries one snapshot (`transfer.py`)."""
 
 NO_PROOF = 0
 """Authentication of a connection without a shared secret. Certificates may prove the identity instead."""
 SHARED_SECRET = 1
-"""Authentication by the proofs of `proof.py`. Another way to make them would get another number."""
+"""Authentication by the HMAC proofs of `proof.py`. A different scheme would get a new number."""
 
 REASON_CHARACTERS_MAX = 500
-"""Of the sentence in a refusal."""
+"""Maximum length of the reason in a `Refused`."""
 
 NodeNumber: TypeAlias = Annotated[int, Meta(ge=1, le=NUMBER_MAX)]
 Counter: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
@@ -43,7 +44,7 @@ Sentence: TypeAlias = Annotated[str, Meta(max_length=512)]
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
-    """What a dialler says first."""
+    """The first message on a connection, sent by the dialler."""
 
     protocol_version: Counter
     """`PROTOCOL_VERSION` of the dialler. First, so that every version can read it."""
@@ -60,7 +61,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     boot: Counter
     """How often the dialler has started with this directory."""
     client_address: Address
-    """host:port that its clients are told."""
+    """The host:port that the dialler advertises to clients."""
     admitted: bool
     """True once the dialler may vote (rule W5)."""
     purpose: Counter = 0
@@ -68,68 +69,72 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     peer_address: Address = ""
     """host:port at which other servers reach the dialler: a node that lags may not know it yet (rule M1)."""
     authentication: Counter = NO_PROOF
-    """How the two prove that they may talk: `NO_PROOF` or `SHARED_SECRET`."""
+    """How the two sides authenticate: `NO_PROOF` or `SHARED_SECRET`."""
     nonce: MaybeDigest = b""
-    """32 random bytes of this connection alone, when there are to be proofs."""
+    """With a shared secret, 32 random bytes that are unique to this connection."""
     batch_format: Counter = 1
     """Newest format of command batches that the dialler reads (rule S4); versions before 2 don't say it."""
     process: Identity = b""
-    """16 random bytes of the dialler's process: two with one directory are told apart by them (rule W5)."""
+    """16 random bytes per process, to tell apart two processes with the same data directory (rule W5)."""
 
 
 class Challenge(msgspec.Struct, frozen=True, array_like=True):
-    """What a listener with a shared secret says to a hello."""
+    """The reply to `Hello` from a listener that has a shared secret."""
 
     nonce: Digest
-    """32 random bytes of this connection alone."""
+    """32 random bytes that are unique to this connection."""
 
 
 class Proof(msgspec.Struct, frozen=True, array_like=True):
-    """What a dialler says to a challenge."""
+    """The dialler's reply to a `Challenge`."""
 
     proof: Digest
-    """As `proof.caller_proof` makes it."""
+    """The result of `proof.caller_proof`."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True):
-    """The answer to a hello: messages may come."""
+    """Accepts a `Hello`: the dialler may now send messages."""
 
     node_id: NodeNumber
     """Node id of the listener."""
     store_id: Identity
-    """Identity of its data directory."""
+    """Identity of the listener's data directory."""
     cluster_id: Identity
-    """Identity of its cluster; empty while it does not know it."""
+    """The listener's cluster id; empty while it does not know it."""
     client_address: Address
-    """host:port that its clients are told."""
+    """The host:port that the listener advertises to clients."""
     never_met_other: bool
-    """True when it has never met another data directory under the dialler's node id (rule W5)."""
+    """True if the listener has never seen another data directory under the dialler's node id (rule W5)."""
     proof: MaybeDigest = b""
-    """As `proof.answer_proof` makes it; empty without a shared secret."""
+    """The result of `proof.answer_proof`; empty without a shared secret."""
     batch_format: Counter = 0
-    """As in the hello; 0 from a node that does not say it."""
+    """Newest batch format that the listener reads; 0 from a version that does not send it."""
     boot: Counter = 0
     process: Identity = b""
-    """Both as in the hello."""
+    """`boot` and `process` mean the same as in `Hello`, for the listener."""
 
 
 class Refused(msgspec.Struct, frozen=True, array_like=True):
-    """The answer to a hello that can't be accepted; the connection closes after it."""
+    """Rejects a `Hello`; the connection closes after it."""
 
     reason: Sentence
-    """A sentence for the dialler's operator. Cut to fit when it is encoded."""
+    """An error message for the dialler's operator. Truncated to fit when it is encoded."""
     removed_from: Identity = b""
-    """The cluster id under which the dialler is out for good: it was removed (rule M1), or that cluster is no
-    more, because it was recovered without the dialler (rule M4). Else empty."""
+    """The id of the cluster that has permanently excluded the dialler, or empty.
+
+    Either the dialler was removed (rule M1), or the cluster was recovered without it (rule M4).
+    """
     proof: MaybeDigest = b""
-    """As `proof.answer_proof` makes it; empty without a shared secret, and when the dialler has proved
-    nothing."""
+    """The result of `proof.answer_proof`; empty without a secret or a valid proof from the dialler."""
     copy: bool = False
-    """True when the dialler's node runs as another process, and this one has to end (rule W5). Not proved: an
-    attacker who can forge it on the way can forge all that follows a welcome, too."""
+    """True if another process already runs as the dialler's node, so the dialler must exit (rule W5).
+
+    The proof does not cover this field: an attacker who can forge it in transit can also forge everything
+    that follows a `Welcome`.
+    """
 
     def cut(self) -> Refused:
-        """Return it with a reason that fits into a frame."""
+        """Return a copy whose reason fits into a frame."""
         return msgspec.structs.replace(self, reason=self.reason[:REASON_CHARACTERS_MAX])
 
 

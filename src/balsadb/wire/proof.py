@@ -1,4 +1,4 @@
-"""How two servers prove to each other that they know the same secret, without telling it.
+"""Challenge-response authentication of peers with a shared secret.
 
     dialler                                    listener
     Hello(authentication=1, nonce)    ->
@@ -6,14 +6,13 @@
     Proof                             ->
                                       <-       Welcome or Refused, with a proof of its own
 
-A proof is an HMAC-SHA256, under the secret, of everything that the two have said, of both nonces, and of the
-side that makes it. So it can't be used again: not on another connection (the listener's nonce is new each
-time, and the dialler's is, too), not towards another node or cluster, not for another purpose, and not in the
-other direction. The dialler proves itself first: any program can connect, and must not get a proof against
-which it could try passwords.
+A proof is an HMAC-SHA256, keyed with the secret, over the handshake so far, both nonces, and the side that
+computes it. So it can't be replayed: not on another connection (both nonces are fresh), not to another node
+or cluster, not for another purpose, and not in the other direction. The dialler proves itself first, because
+anyone can connect and must not obtain a proof for offline guessing.
 
-What it does not do: protect what follows. An attacker who can change the traffic can wait for the proofs and
-then speak in a peer's name; only TLS prevents that.
+The proofs don't protect later traffic. An attacker who can modify it can wait for the handshake and then
+impersonate a peer; only TLS prevents that.
 """
 
 from __future__ import annotations
@@ -32,8 +31,10 @@ SECRET_BYTES_MIN: Final = 32
 
 _LABEL: Final = b"balsadb peer proof 1"
 _HELLO_FIELDS: Final = Hello.__struct_fields__.index("nonce") + 1
-"""The first fields of a hello, this many, are proved, and of an answer those before its proof. What a later
-version adds behind them is not, so that a node can still be proved to that does not know it."""
+"""Number of leading `Hello` fields that a proof covers; of an answer it covers those before `proof`.
+
+Fields that later versions append are not covered, so that nodes that don't know them can still verify.
+"""
 
 
 def caller_proof(secret: bytes, hello: Hello, nonce: bytes) -> bytes:
@@ -49,7 +50,7 @@ def answer_proof(secret: bytes, hello: Hello, nonce: bytes, answer: Welcome | Re
 
 
 def equal(one: bytes, other: bytes) -> bool:
-    """Compare two proofs, in a time that does not tell where they differ."""
+    """Compare two proofs in constant time."""
     return hmac.compare_digest(one, other)
 
 

@@ -1,4 +1,4 @@
-"""Sending the state to a follower that needs entries which are compacted, over a connection of its own.
+"""The messages of a snapshot transfer, which uses a connection of its own.
 
     sender                                  receiver
     Hello(purpose=STATE)            ->
@@ -8,8 +8,8 @@
     Chunk, Chunk, Chunk ...         ->
                                     <-      Installed: the index from which it continues with the log
 
-Every frame has its checksum and every file another one over all of it. A receiver keeps what it has when a
-connection breaks, and goes on from there when the same files are offered again.
+Every frame has a checksum, and so has every file as a whole. If the connection breaks, the receiver keeps
+what it has, and resumes from there when the same files are offered again.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from msgspec import Meta
 from balsadb.wire.handshake import Counter
 
 FILES_MAX = 100_000
-"""Files of one state."""
+"""Maximum number of files in a snapshot."""
 CHUNK_BYTES_MAX = 256 * 1024
 """Bytes of a file in one frame."""
 
 FileName: TypeAlias = Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}\Z")]
-"""Never a path, and never hidden: it becomes a name in the receiver's own directory."""
+"""A plain file name, never a path or a hidden file, because the receiver creates it in its directory."""
 
 
 class StateFile(msgspec.Struct, frozen=True, array_like=True):
-    """One file of a state."""
+    """One file of a snapshot."""
 
     name: FileName
     length: Counter
@@ -40,10 +40,10 @@ class StateFile(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """What the sender has."""
+    """Describes the snapshot that the sender has."""
 
     index: Counter
-    """Applied index of the state."""
+    """Applied index of the snapshot."""
     term: Counter
     """Term of that entry."""
     files: Annotated[tuple[StateFile, ...], Meta(max_length=FILES_MAX)]
@@ -58,7 +58,7 @@ class Resume(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """Where the receiver wants the sender to begin."""
 
     file: Counter
-    """Position among the offered files; their number when nothing is missing."""
+    """Index into the offered files; equal to their number if nothing is missing."""
     offset: Counter
 
 
@@ -71,10 +71,10 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Installed(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The receiver goes on from here."""
+    """The receiver's final message, which ends the transfer."""
 
     index: Counter
-    """Its applied index by now; 0 when the state could not be taken."""
+    """The receiver's applied index now; 0 if it could not install the snapshot."""
 
 
 Transfer: TypeAlias = Offer | Resume | Chunk | Installed
