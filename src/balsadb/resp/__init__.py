@@ -1,16 +1,16 @@
 """The client protocol: RESP2 and RESP3, as pure functions of bytes.
 
-A connection owns one `CommandParser`. It feeds what the socket gave and gets whole commands back, each a
-non-empty list of `bytes`; what is incomplete stays inside the parser. Each reply goes through `encode_reply`
-on its way out. The Clerk holds the other end: `encode_command` out, `ReplyParser` in.
+A connection owns one `CommandParser`. It feeds it the bytes from the socket and gets complete commands back,
+each a non-empty list of `bytes`; the parser buffers the rest. Replies are encoded by `encode_reply`. The
+Clerk uses the opposite pair, `encode_command` and `ReplyParser`.
 
-Nothing here trusts the other side. A header is a claim, and memory is only spent on bytes that have arrived.
-A stream that breaks the protocol gets the sentence that Redis would send, and the connection closes after the
-replies to what came before; other connections are not affected. What a stream means never depends on how the
-network cut it into pieces.
+Nothing here trusts the other side: memory is allocated for bytes that have arrived, never for the length that
+a header claims. A protocol violation gets Redis' error message, and the connection closes after the replies
+to the earlier commands; other connections are not affected. The result of parsing never depends on how the
+network split the stream.
 
     parser.py   commands in                     (server)
-    inline.py   commands typed by hand          (server, for `parser`)
+    inline.py   inline commands                 (server, for `parser`)
     encode.py   replies out                     (server)
     decode.py   commands out, replies in        (Clerk)
 

@@ -1,8 +1,8 @@
-"""The Clerk's end of a connection: commands out, replies in.
+"""The client side of RESP: encodes commands and parses replies.
 
-A server is trusted with the data but not with our memory: a reply's headers are claims, checked against
-named limits before anything is kept, and nesting is a list on the heap, not recursion (bad input 38).
-Whatever is not RESP raises `ProtocolError`, after which the connection is of no use any more.
+A server is trusted with the data but not with our memory. The lengths in a reply's headers are checked
+against limits before anything is buffered, and nesting uses an explicit stack, not recursion (bad input 38).
+Anything that is not RESP raises `ProtocolError`, after which the connection is unusable.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
 REPLY_VALUES_MAX: Final = 1_048_576
 """Values in one reply, at all depths together."""
 DEPTH_MAX: Final = 32
-"""Aggregates inside one another; no command's reply comes near it."""
+"""Maximum nesting depth of aggregates; no command's reply comes near it."""
 LINE_BYTES_MAX: Final = 64 * 1024
 """Bytes of a simple string, error or header, without its line end."""
 
 _WINDOW_BYTES: Final = 64 * 1024
-"""Bytes that the fast way cuts at once, at most."""
+"""Maximum bytes that the fast path splits into lines at once."""
 _SIMPLE: Final[dict[bytes, Reply]] = {
     b"+OK": OK,
     b"$-1": None,
@@ -36,7 +36,7 @@ _SIMPLE: Final[dict[bytes, Reply]] = {
     b"#f": False,
     **{b":%d" % number: number for number in range(-1, 1024)},
 }
-"""Replies of one line that are worth looking up."""
+"""Common one-line replies, parsed by table lookup."""
 _DOUBLE: Final = re.compile(rb"[+-]?(?:inf|nan|[0-9]{1,400}(?:\.[0-9]{0,400})?(?:[eE][+-]?[0-9]{1,4})?)")
 _BIG_NUMBER: Final = re.compile(rb"[+-]?[0-9]{1,1000}")
 
@@ -75,17 +75,17 @@ class ReplyParser:
         assert bulk_bytes_max >= len(HEADERS), "the fast way looks at no limit"
         self._bulk_bytes_max = bulk_bytes_max
         self._held = bytearray()
-        """What has arrived of the line or string under way."""
+        """The bytes received so far of the current line or bulk string."""
         self._bulk_left = 0
-        """Bytes that the string under way still needs, its CRLF included; 0 when a line is due."""
+        """Bytes still missing of the current bulk string, including CRLF; 0 when a line comes next."""
         self._bulk_kind = b""
-        """Type byte of the string under way."""
+        """Type byte of the current bulk string."""
         self._stack: list[_Aggregate] = []
         """Unfinished aggregates, outermost first."""
         self._claimed = 0
         """Values that the headers of the unfinished reply have claimed."""
         self._bytes = 0
-        """Bytes of strings that they have claimed."""
+        """Bytes of bulk strings that the headers of the unfinished reply have claimed."""
 
     @property
     def buffered_bytes(self) -> int:
@@ -226,10 +226,10 @@ def _whole(line: bytes, text: bytes) -> int:
 
 
 def _parse_lines(window: bytes, replies: list[Reply]) -> int:
-    """Parse plain replies from the beginning of `window`; return how many bytes they take.
+    """Fast path: parse simple replies from the start of `window`, and return the bytes consumed.
 
-    After cutting at every CRLF, a line with exactly the header that the next line's length
-    has, and the next line, are a bulk string.
+    The window is split at every CRLF. A line that is exactly the bulk header for the next line's length forms
+    a bulk string with that line.
     """
     lines = window.split(b"\r\n")
     last = len(lines) - 1
@@ -246,5 +246,5 @@ def _parse_lines(window: bytes, replies: list[Reply]) -> int:
             else:
                 break
     except IndexError:
-        pass  # a string longer than the table knows
+        pass  # a string too long for `HEADERS`; the slow path takes it
     return sum(map(len, lines[:at])) + CRLF_BYTES * at

@@ -23,9 +23,9 @@ from balsadb.util.doubles import shortest
 
 _OK: Final = OK  # an imported name is looked up each time, compiled or not
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
-"""Line ends become blanks, as in Redis: no text may end its line early and forge another reply."""
+"""Replaces CR and LF with spaces, as Redis does, so that a message can't end its line and forge a reply."""
 _KEPT: Final = 1_024
-"""Numbers below are written once: to format one takes longer than the rest of a reply."""
+"""Headers and integers below this are precomputed, since formatting costs more than the rest of a reply."""
 _HEADS: Final = [b"$%d\r\n" % size for size in range(_KEPT)]
 _INTEGERS: Final = [b":%d\r\n" % number for number in range(_KEPT)]
 
@@ -50,14 +50,14 @@ def encode_reply(reply: Reply, resp3: bool) -> bytes:
 
 
 def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
-    """Append the encoding of any reply. RESP2 has no form of its own for some; they take Redis' detours."""
+    """Append the encoding of any reply. Types that RESP2 lacks are downgraded as in Redis."""
     match reply:
         case bytes():
             parts.append(b"$%d\r\n%b\r\n" % (len(reply), reply))
         case list():
             parts.append(b"*%d\r\n" % len(reply))
             for item in reply:
-                if type(item) is bytes:  # what most lists are made of
+                if type(item) is bytes:  # the common case, inlined
                     parts.append(_head(len(item)))
                     parts.append(item)
                     parts.append(b"\r\n")

@@ -1,4 +1,4 @@
-"""Commands typed by hand: one line, arguments separated by blanks, quotes as in a Redis configuration file.
+"""Inline commands: one line of space-separated arguments, quoted as in a Redis configuration file.
 
 Inside double quotes a backslash starts an escape (`\\n \\r \\t \\a \\b`, `\\xHH`, or the next character
 itself); inside single quotes only `\\'` is one. A closing quote must end the argument.
@@ -11,7 +11,7 @@ from typing import Final
 
 _BLANKS: Final = re.compile(rb"[ \t\n\v\f\r]*+")
 _NOT_SIMPLE: Final = re.compile(rb"[\"'\v\f]")
-"""What a line holds that is not just cut at its blanks: these two of them do not end an argument."""
+"""Characters that rule out `bytes.split`: quotes, and VT and FF, which don't end an argument in Redis."""
 _PLAIN: Final = re.compile(rb"[^ \t\n\r\"']++")
 _DOUBLE: Final = re.compile(rb'"((?:[^"\\]++|\\.)*+)"(?=[ \t\n\v\f\r]|\Z)', re.DOTALL)
 _SINGLE: Final = re.compile(rb"'((?:[^'\\]++|\\'|\\(?!'))*+)'(?=[ \t\n\v\f\r]|\Z)", re.DOTALL)
@@ -47,7 +47,7 @@ def split_arguments(line: bytes) -> list[bytes] | None:
 
 
 def _argument(line: bytes, position: int) -> tuple[bytes | None, int]:
-    """Read one argument; it may begin plainly and go on in quotes, which then end it."""
+    """Read one argument. It may start unquoted and continue in quotes, whose end also ends it."""
     argument = b""
     plain = _PLAIN.match(line, position)
     if plain is not None:

@@ -1,20 +1,19 @@
-"""Commands in: bytes of a client connection become argument lists.
+"""The server's RESP parser: turns the bytes of a client connection into argument lists.
 
-Two ways lead through a piece of input.
+It has two paths.
 
-* **The fast way** takes headers and arguments that are whole, well-formed and within the limits. It reads the
-  digits of a header and jumps over the argument, so its time does not depend on what a value holds. At
-  anything else (an inline command, the unfinished end of the piece, nonsense) it stops and decides nothing.
-* **The exact way** takes one line or argument from there, keeps what is unfinished, and knows all of Redis'
-  errors.
+* **The fast path** takes headers and arguments that are complete, well-formed and within the limits. It reads
+  a header's digits and skips over the argument, so its time does not depend on the value's content. At
+  anything else (an inline command, a partial argument, malformed input) it stops without deciding anything.
+* **The slow path** takes one line or argument from there, buffers partial input, and produces all of Redis'
+  protocol errors.
 
 Why not hiredis, although it is in C: it parses *replies*. It allocates what an array header claims before a
 single element has come, at any depth, and takes simple strings, numbers, maps and nested arrays for
 arguments. The checks that make it strict cost more than it saves.
 
-What the limits guard: a client can make the server hold `command_bytes_max` plus one piece of input, and
-each byte that arrives is looked at a bounded number of times, however the stream is cut (bad inputs 4, 8,
-15).
+The limits ensure that a client can make the server buffer at most `command_bytes_max` plus one read, and that
+each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15).
 """
 
 from __future__ import annotations
@@ -36,8 +35,10 @@ LINE_BYTES_MAX: Final = 64 * 1024
 """Bytes of a header or of an inline command without its line end, as in Redis."""
 
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
-"""Lines without a word and arrays without an element, which mean nothing. Skipped in one go: a piece of input
-may hold 250,000 of them, and no count of commands bounds what they cost."""
+"""Blank lines and empty arrays, which are ignored.
+
+They are skipped in one match, because one read may hold 250,000 of them and no per-command limit counts them.
+"""
 _ASTERISK: Final = 0x2A
 _DOLLAR: Final = 0x24
 _ZERO: Final = 0x30
@@ -45,14 +46,14 @@ _NINE: Final = 0x39
 _CR: Final = 0x0D
 _LF: Final = 0x0A
 _ATTACKS: Final = (b"post", b"host:")
-"""First words of lines that a browser sends when it is tricked into talking to us (bad input 24)."""
+"""How the lines of an HTTP request start, to detect cross-protocol attacks by a browser (bad input 24)."""
 
 
 class CommandParser:
     """The input side of one client connection.
 
-    Call `feed` with what arrived, run the commands that it returns, then look at `error`: when it is set,
-    reply `-ERR <error>` after the replies to those commands and close (when `hostile`, close without a word).
+    Call `feed` with the received bytes, run the commands that it returns, then check `error`. If it is set,
+    reply `-ERR <error>` after those commands' replies and close. If `hostile` is set, close without a reply.
     """
 
     __slots__ = (
@@ -80,23 +81,23 @@ class CommandParser:
         self._bulk_bytes_max = bulk_bytes_max
         self._command_bytes_max = command_bytes_max
         self.at_boundary = True
-        """True when nothing is unfinished and nothing is wrong."""
+        """True between commands, when no partial input is buffered and there is no error."""
         self._argv: list[bytes] = []
         """Arguments of the unfinished command that are complete."""
         self._arguments_left = 0
         """Arguments that the unfinished command still needs; 0 at a command boundary."""
         self.bulk_left = 0
-        """Bytes that the argument under way still needs, its CRLF included; 0 when a line is due."""
+        """Bytes still missing of the current argument, including CRLF; 0 when a line comes next."""
         self._begun: Pieces | None = None
-        """What has arrived of the argument under way, if anything has."""
+        """The bytes received so far of the current argument, if any."""
         self._held = bytearray()
-        """What has arrived of the line under way."""
+        """The bytes received so far of the current line."""
         self._size = 0
-        """Claimed bytes of the arguments of the unfinished command, those under way included."""
+        """Total declared length of the unfinished command's arguments, including the current one."""
         self.error: bytes | None = None
         """Why the connection must be closed (the text after `-ERR `); nothing is parsed any more."""
         self.hostile = False
-        """True when the client speaks HTTP: it gets no reply that it could use."""
+        """True if the client speaks HTTP, in which case it gets no reply."""
 
     @property
     def buffered_bytes(self) -> int:
@@ -107,13 +108,13 @@ class CommandParser:
 
     @property
     def arrived_bytes(self) -> int:
-        """About what `buffered_bytes` says, but found without looking at each argument."""
+        """An O(1) approximation of `buffered_bytes`."""
         if self.bulk_left:
             return max(0, self._size + CRLF_BYTES - self.bulk_left)
         return self._size + len(self._held)
 
     def unfinished(self) -> bytes:
-        """Return input that brings another parser where this one is."""
+        """Re-encode the partial command, so that another parser can take over from this one."""
         count = len(self._argv) + self._arguments_left + (self.bulk_left > 0)
         if not count:
             return bytes(self._held)
@@ -135,17 +136,17 @@ class CommandParser:
         return commands
 
     def feed_one(self, data: bytes, position: int = 0) -> tuple[list[bytes] | None, int]:
-        """Take a piece of input from a position on, up to the end of its first command.
+        """Parse `data` from `position` up to the end of the first command.
 
-        Returns that command, or None when there is none yet, and where to go on. For input whose commands
-        must be run one by one, because a command may change what comes after it. Slower than `feed`.
+        Returns that command, or None if it is incomplete, and the position to resume from. Slower than
+        `feed`; use it when a command may change how the following input is treated.
         """
         commands: list[list[bytes]] = []
         while position < len(data) and self.error is None and not commands:
             position = self._take_next(data, position, commands)
         return commands[0] if commands else None, position
 
-    # ------------------------------------------------------------------- the fast way
+    # ------------------------------------------------------------------- the fast path
 
     def _take_whole(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
         """Take headers and arguments as long as they are whole and allowed; return where that ends."""
@@ -155,7 +156,7 @@ class CommandParser:
             number, byte = data[at - 1] - _ZERO, data[at]
             if not 0 <= number <= 9:
                 break
-            # Not behind a leading zero, and only as long as the piece may hold that much.
+            # Read more digits, unless the first is 0 or the number exceeds what is left of `data`.
             while _ZERO <= byte <= _NINE and 0 < number < end - at - 2:
                 number, at = 10 * number + byte - _ZERO, at + 1
                 byte = data[at]
@@ -177,7 +178,7 @@ class CommandParser:
         self._argv, self._arguments_left, self._size, self.at_boundary = argv, left, size, not left
         return position
 
-    # ------------------------------------------------------------------ the exact way
+    # ------------------------------------------------------------------ the slow path
 
     def _take_next(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
         """Take the next line or argument, or what the piece has of it; return where that ends."""
@@ -218,7 +219,7 @@ class CommandParser:
     ) -> tuple[bytes | None, int]:
         """Return the line at `position` without its terminator and where the next one begins.
 
-        None instead of the line: it goes on in the next piece, or it is too long.
+        The line is None if it is incomplete or too long.
         """
         held = self._held
         bytes_max = LINE_BYTES_MAX + len(terminator)
@@ -267,7 +268,7 @@ class CommandParser:
         self.bulk_left = length + CRLF_BYTES
 
     def _take_bulk(self, data: bytes, position: int) -> int:
-        """Take what `data` has of the argument under way. Its CRLF is not looked at, as in Redis."""
+        """Take what `data` has of the current argument. As in Redis, its CRLF is not checked."""
         left = self.bulk_left
         stop = position + left
         begun = self._begun
@@ -284,7 +285,8 @@ class CommandParser:
                 begun.add(data[position : stop - CRLF_BYTES])
             self._begun = None
             whole = begun.joined()
-            self._argv.append(whole[:-1] if left < CRLF_BYTES else whole)  # its CR may have come before
+            # Drop a CR that was already buffered.
+            self._argv.append(whole[:-1] if left < CRLF_BYTES else whole)
         self.bulk_left = 0
         return stop
 
