@@ -1,7 +1,6 @@
 """Network addresses as people write them: `HOST:PORT`, `[::1]:7001`, `127.0.0.1:7001-7003`.
 
-Both ends need them, the server for what it listens on and the client for what it connects to, and neither
-may import the other; so they are here, beside the errors.
+Both the server and the client parse addresses, and neither may import the other, so this is in `util`.
 """
 
 from __future__ import annotations
@@ -13,20 +12,20 @@ from collections.abc import Iterable, Sequence
 from balsadb.errors import UsageError
 
 DEFAULT_SERVERS = "127.0.0.1:7001-7003"
-"""Where a client looks when it is told nothing: the client ports of `balsadb demo`."""
+"""The default servers of a client: the client ports of `balsadb demo`."""
 
 RANGE_PORTS_MAX = 64
-"""A range such as 7001-7003 may not name more ports than this; more is a typing error."""
+"""Maximum size of a port range such as 7001-7003; a larger one is assumed to be a typo."""
 
 NAME_BYTES_MAX = 253
 NAME_PART_BYTES_MAX = 63
-"""Of a host name, and of each part of it between two dots: what the name system can carry."""
+"""The DNS limits for a host name and for each of its labels."""
 _CHARACTERS = re.compile(r"[A-Za-z0-9._:%-]+")
-"""Of a host name, and of an IPv6 address with its zone."""
+"""The characters allowed in a host name, or in an IPv6 address with a zone."""
 
 
 def parse_address(text: str, what: str = "address") -> tuple[str, int]:
-    """Split `HOST:PORT`. `what` names the flag or setting in the sentence of the `UsageError`."""
+    """Split `HOST:PORT`. `what` names the flag or setting in the message of the `UsageError`."""
     host, ports = _split(text, what)
     return host, _port(ports, text, what)
 
@@ -64,7 +63,7 @@ def format_address(host: str, port: int) -> str:
 
 
 def format_addresses(addresses: Iterable[tuple[str, int]]) -> str:
-    """Write a list for a sentence; neighbouring ports of one host become a range."""
+    """Format addresses for a message, collapsing consecutive ports of one host into a range."""
     groups: list[tuple[str, int, int]] = []
     for host, port in addresses:
         if groups and groups[-1][0] == host and groups[-1][2] == port - 1:
@@ -77,7 +76,7 @@ def format_addresses(addresses: Iterable[tuple[str, int]]) -> str:
 
 
 def is_loopback(addresses: Sequence[tuple[str, int]]) -> bool:
-    """Say whether all of these are addresses of this machine only."""
+    """Tell whether all of `addresses` are loopback addresses."""
     return all(
         host.lower().removesuffix(".") == "localhost"
         or (is_ip_address(host) and ipaddress.ip_address(host).is_loopback)
@@ -97,9 +96,9 @@ def _split(text: str, what: str) -> tuple[str, str]:
 
 
 def _may_be_a_name(host: str) -> bool:
-    """Tell whether a resolver can be asked for it at all; an IPv6 address has no dots and no long parts.
+    """Tell whether `host` is syntactically a host name or an IP address.
 
-    Addresses are shown in many places, so nothing that does more than to be shown may get into one.
+    Addresses are printed in many places, so control characters and markup must not get into one.
     """
     try:
         ascii_host = host if host.isascii() else host.encode("idna").decode()

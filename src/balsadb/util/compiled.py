@@ -1,4 +1,4 @@
-"""What tells the compiler more than types do; without it nothing of this has a meaning.
+"""Annotations for mypyc, which have no effect in uncompiled code.
 
 This module itself is never compiled: see `hatch_build.py`.
 """
@@ -14,5 +14,5 @@ else:
     Kind = TypeVar("Kind")
 
     def mypyc_attr(**_: object) -> Callable[[Kind], Kind]:
-        """Stand in for the compiler's decorator, which only a checkout has."""
+        """A no-op replacement for mypyc's decorator, so that `mypy_extensions` is not needed at runtime."""
         return lambda kind: kind

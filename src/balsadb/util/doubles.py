@@ -1,7 +1,7 @@
-"""Floating-point numbers as Redis writes them, and the usual ones read without Python's parser.
+"""Formats floats as Redis does, and parses common ones without `float`.
 
-Scores and the numbers of scripts are mostly small integers, or times in seconds with a fraction. Once
-compiled, integer arithmetic converts those faster than `repr` and `float` do, with the same result.
+Scores and Lua numbers are mostly small integers, or timestamps in fractional seconds. In compiled code,
+integer arithmetic converts those faster than `repr` and `float` do, with the same result.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ _PLAIN_ZEROS: Final = 7
 """Zeros that are written out before a number gets an exponent."""
 _MANTISSA_BITS: Final = 53
 _EXACT_DIGITS: Final = 15
-"""A whole number of this many digits is exact."""
+"""An integer with this many digits is exact as a double."""
 _DIGITS_MAX: Final = 18
-"""This many fit into 63 bits."""
+"""This many digits fit into 63 bits."""
 _WHOLE_MAX: Final = 2.0**62
-"""Whole numbers up to here are written as such."""
+"""Integral values up to this are formatted as integers."""
 _ZERO: Final = 0x30
 _POINT: Final = 0x2E
 _KEPT: Final = 1_025
@@ -28,7 +28,7 @@ _TEXTS: Final = [b"%d" % number for number in range(_KEPT)]
 
 
 def parse_plain(text: bytes) -> float:
-    """Return the number of some digits with at most one point, or -1.0: then `float` has to read it."""
+    """Parse digits with at most one decimal point. Return -1.0 if the caller must use `float`."""
     if len(text) > _DIGITS_MAX:
         return -1.0
     whole: i64 = 0
@@ -49,7 +49,7 @@ def parse_plain(text: bytes) -> float:
     if 1 < len(text) <= _EXACT_DIGITS:
         return float(whole * scale + part) / float(scale)  # both are exact, so it is rounded once
     if scale <= whole < 1 << _MANTISSA_BITS:
-        # The fraction is too far from the middle between two doubles for its own rounding to matter.
+        # The fraction is too far from the midpoint of two doubles for double rounding to matter.
         return float(whole) + float(part) / float(scale)
     return -1.0
 

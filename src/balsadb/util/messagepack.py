@@ -1,8 +1,8 @@
-"""Decoding MessagePack that must mean the same to every reader, whatever it holds.
+"""MessagePack decoding that gives the same result on every replica, for any input.
 
-What a later version has added behind the known fields is skipped (docs/compatibility.md). The library skips
-it by recursion, so how deep is too deep would depend on the Python version and on the caller's stack.
-Replicas that decide by it would diverge (rule S4): here the bound is a number.
+Fields that a later version has appended are skipped (docs/compatibility.md). msgspec skips them recursively,
+so its nesting limit depends on the Python version and the caller's stack depth. Replicas would diverge on
+that (rule S4), so this module enforces a fixed limit.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 NESTING_MAX: Final = 32
-"""Arrays and maps inside one another. What we write has at most a handful; part of the format level."""
+"""Maximum nesting depth of arrays and maps, and part of the format. We write only a few levels."""
 
 _T = TypeVar("_T")
 
@@ -26,7 +26,7 @@ class Decoder(Generic[_T]):
         self._decode = msgspec.msgpack.Decoder(type).decode
 
     def decode(self, data: bytes) -> _T:
-        """Return the value. Raises MsgspecError for all bytes that hold none."""
+        """Decode `data`. Raises MsgspecError for any invalid input."""
         if nests_deeply(data):
             raise msgspec.DecodeError(f"more than {NESTING_MAX} arrays or maps inside one another")
         try:
@@ -38,15 +38,15 @@ class Decoder(Generic[_T]):
 _CONTAINERS: Final = bytes([*range(0x80, 0xA0), *range(0xDC, 0xE0)])
 _NO_CONTAINERS: Final = bytes(set(range(256)) - set(_CONTAINERS))
 _FIXED_BYTES: Final = dict(enumerate((4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17), start=0xCA))
-"""Bytes behind the first one, for numbers and the short extensions."""
+"""Bytes that follow the type byte, for numbers and fixed-size extensions."""
 _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xC7: 1, 0xC8: 2, 0xC9: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
-"""Bytes of the length behind the first one, for what has one: bytes, extensions, texts."""
+"""Size of the length field after the type byte, for binary, extension and string values."""
 
 
 def nests_deeply(data: bytes) -> bool:
-    """Tell whether a reader of `data` would meet more than NESTING_MAX containers inside one another."""
+    """Tell whether `data` nests arrays and maps deeper than `NESTING_MAX`."""
     if len(data.translate(None, _NO_CONTAINERS)) <= NESTING_MAX:
-        return False  # usual: fewer bytes than that could begin a container
+        return False  # the common case: too few bytes could start a container
     missing: list[int] = []  # items that each open container still lacks
     position, end = 0, len(data)
     while position < end:

@@ -1,6 +1,6 @@
-"""Passwords come from files and variables, never from arguments, which every user of the machine can read.
+"""Reads passwords from files and variables. They are never arguments, which every local user can see.
 
-The server and the client commands read the same kind of file, so this stands beside `address.py`.
+The server and the client commands read the same kind of file, so this is in `util`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from balsadb.errors import UsageError
 from balsadb.util.text_file import plain, read_secret
 
 PASSWORD_BYTES_MAX: Final = 1024
-"""A longer one is a file that was named by mistake, and would not fit into the header of an HTTP request."""
+"""Maximum password length. A longer one suggests the wrong file, and would not fit an HTTP header."""
 
 
 def read_password_file(
@@ -20,8 +20,8 @@ def read_password_file(
 ) -> bytes:
     """Return the password that a file holds: its one line, without the line end.
 
-    Raises UsageError, without a word of what it holds, when it can't be read, when every user of the machine
-    may read it, or when it does not look like a password. `caution` is told what may not be meant.
+    Raises UsageError, without quoting the content, if the file is unreadable, is world-readable, or does not
+    look like a password. `caution` is called with warnings.
     """
     password = read_password(read_secret(path, what, caution), f"{what} {path}")
     if password != password.strip():
@@ -30,9 +30,9 @@ def read_password_file(
 
 
 def read_password(text: bytes, what: str) -> bytes:
-    """Return the password that a text holds; `what` says where that comes from. Raises UsageError."""
+    """Return the password in `text`; `what` names its source in errors. Raises UsageError."""
     lines = [line.removesuffix(b"\r") for line in plain(text).split(b"\n")]
-    # Editors leave blank lines behind a text. Blanks within the line may be part of the password.
+    # Editors leave trailing blank lines. Spaces within the line may be part of the password.
     password = b"\n".join(line for line in lines if line.strip()) or lines[0]
     if not password:
         raise UsageError(f"{what} is empty; a password has at least one character")

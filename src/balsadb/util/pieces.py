@@ -1,8 +1,7 @@
-"""A long run of bytes that comes in pieces.
+"""A buffer for large values that arrive in pieces.
 
-A `bytearray` that grows is moved to a greater place again and again. With sixty clients that send large
-values at once, one piece in a hundred takes over 3 ms that way, and all clients wait. Here nothing moves
-until all has come.
+A growing `bytearray` is reallocated and copied repeatedly. With sixty clients sending large values at once,
+that puts the p99 of an append above 3 ms, which stalls all clients. This buffer copies only once, at the end.
 """
 
 from __future__ import annotations
@@ -10,23 +9,23 @@ from __future__ import annotations
 from typing import Final
 
 SMALL_BYTES: Final = 4096
-"""Smaller pieces are put together first: bytes that come one by one take no more memory than others."""
+"""Smaller pieces are coalesced, so that input arriving byte by byte costs no extra memory."""
 
 
 class Pieces:
-    """What has come of something, in its order."""
+    """A sequence of byte strings that is joined once, when complete."""
 
     __slots__ = ("_parts", "_small", "length")
 
     def __init__(self) -> None:
         self.length = 0
-        """Bytes that have come."""
+        """Total number of bytes added."""
         self._parts: list[bytes] = []
         self._small = bytearray()
-        """What comes behind the parts."""
+        """Small pieces that follow `_parts` and are still being coalesced."""
 
     def add(self, piece: bytes) -> None:
-        """Take what comes next."""
+        """Append a piece."""
         self.length += len(piece)
         small = self._small
         if len(piece) < SMALL_BYTES:
@@ -41,5 +40,5 @@ class Pieces:
             self._parts.append(piece)
 
     def joined(self) -> bytes:
-        """Return everything."""
+        """Return all pieces as one byte string."""
         return b"".join([*self._parts, self._small])

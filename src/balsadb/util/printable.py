@@ -1,8 +1,8 @@
-"""Texts from elsewhere, as they may be shown."""
+"""Makes untrusted strings safe to print."""
 
 from __future__ import annotations
 
 
 def printable(text: str) -> str:
-    """Return a text as one line that does nothing to a terminal: other characters become question marks."""
+    """Replace newlines, control characters and other unprintable ones with question marks."""
     return "".join(c if c.isprintable() else "?" for c in text)

@@ -1,7 +1,7 @@
-"""Files that people write for us: settings, passwords, secrets, certificates and keys.
+"""Reads files that users write: settings, passwords, secrets, certificates and keys.
 
-Editors, shells and Windows put a mark before a text or save it in UTF-16. It means the same to people, so it
-must not become another password. And all kinds of secrets have one rule about the permissions of their files.
+Editors and shells, especially on Windows, may add a byte order mark (BOM) or save as UTF-16. That must not
+change a password, so text is normalized to UTF-8. All secret files also share one check of their permissions.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
 """A larger file was named by mistake; the CAs that a system trusts take a quarter of a megabyte."""
 
 MARK: Final = codecs.BOM_UTF8
-"""What editors and shells of Windows put before a text in UTF-8."""
+"""The UTF-8 byte order mark, which Windows editors and shells prepend."""
 _OTHER_MARKS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -31,7 +31,7 @@ _OTHER_MARKS: Final = (
 def read_text(path: str, what: str) -> bytes:
     """Return what a file says, in UTF-8 and without a byte-order mark.
 
-    `what` names the setting in the sentence of the UsageError for a file that can't be read.
+    `what` names the setting in the message of the UsageError for an unreadable file.
     """
     with reading(path, what), open(path, "rb", buffering=0) as file:
         return plain(_read(file.fileno(), path, what))
@@ -40,29 +40,28 @@ def read_text(path: str, what: str) -> bytes:
 def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda _: None) -> bytes:
     """Return the bytes of a private file, for `plain`. Raises UsageError.
 
-    `caution` is told in a sentence when its group may read it; see `check_private`.
+    `caution` is called with a warning if the file is group-readable; see `check_private`.
     """
     with reading(path, what), open(path, "rb", buffering=0) as file:
-        # Of the open file and not of the path, under which there may be another one by now.
+        # Check the open file, not the path, which may name another file by now.
         if warning := check_private(path, what, os.fstat(file.fileno()).st_mode):
             caution(warning)
         return _read(file.fileno(), path, what)
 
 
 def plain(data: bytes) -> bytes:
-    """Return a text in UTF-8 and without a byte-order mark; what has no mark stays as it is."""
+    """Convert `data` to UTF-8 without a BOM. Data that has no BOM is returned unchanged."""
     for mark, encoding in _OTHER_MARKS:
         if data.startswith(mark):
-            with contextlib.suppress(UnicodeError):  # else it begins so by chance, as random bytes may
+            with contextlib.suppress(UnicodeError):  # random bytes may only look like a BOM
                 return data[len(mark) :].decode(encoding).encode()
     return data.removeprefix(MARK)
 
 
 def check_private(path: str, what: str, mode: int | None = None) -> str | None:
-    """Refuse a key or a secret that every user of this machine can read or change. Raises UsageError.
+    """Raise UsageError if a secret file is world-readable, or writable by anyone but its owner.
 
-    Returns a sentence when its group can read it, which is no more than a warning: systems that hand out
-    secrets to containers do it by a group that was made for this.
+    A group-readable file only returns a warning, since container platforms share secrets through a group.
     """
     if mode is None:
         with reading(path, what):
@@ -80,9 +79,9 @@ def check_private(path: str, what: str, mode: int | None = None) -> str | None:
 
 @contextlib.contextmanager
 def plain_file(path: str, what: str) -> Iterator[str]:
-    """Yield the name of a file with the same text and no mark, for a library that takes only names.
+    """Yield the path of a file with the same text and no BOM, for a library that takes only paths.
 
-    It may be opened again and again, also when the text comes from a pipe.
+    That file can be opened repeatedly, even if `path` is a pipe.
     """
     with reading(path, what), open(path, "rb", buffering=0) as file:
         data = _read(file.fileno(), path, what)
@@ -92,7 +91,7 @@ def plain_file(path: str, what: str) -> Iterator[str]:
         return
     from tempfile import mkstemp  # it takes a while to import, and is hardly ever needed
 
-    handle, name = mkstemp()  # for its owner alone
+    handle, name = mkstemp()  # readable by its owner only
     try:
         with open(handle, "wb") as copy:
             copy.write(text)

@@ -1,4 +1,4 @@
-"""What both ends of a TLS connection need: files into contexts, and failures into words.
+"""TLS helpers for both ends of a connection: loading contexts and describing failures.
 
 Nothing older than TLS 1.2 is spoken, and no context here ever accepts a certificate without checking it. The
 callers check the other end's identity: clients by the name of the server, servers by the node id
@@ -17,9 +17,9 @@ from balsadb.util.text_file import plain_file
 HANDSHAKE_SECONDS_MAX: Final = 5.0
 """A TLS handshake that takes longer is given up."""
 SHUTDOWN_SECONDS_MAX: Final = 5.0
-"""How long a closing connection waits for the other end to say that it closes, too."""
+"""How long a closing connection waits for the peer's close_notify."""
 SYSTEM: Final = "system"
-"""Instead of a file of CAs: those that this machine trusts anyway."""
+"""The CA setting that selects the system's trust store instead of a file."""
 
 _NO_TLS: Final = frozenset(
     {
@@ -47,7 +47,7 @@ _WORDS: Final = {
     "UNEXPECTED_EOF_WHILE_READING": "it closed the connection in the middle of TLS",
 }
 REFUSALS: Final = frozenset(name for name in _WORDS if "_ALERT_" in name)
-"""Reasons for which the other end breaks off while it shakes hands: it has taken nothing of what was sent."""
+"""TLS alerts with which the peer aborts a handshake, so that it has processed no application data."""
 
 
 def describe(error: BaseException) -> str:
@@ -65,35 +65,35 @@ def describe(error: BaseException) -> str:
 
 
 def is_spoken_at(host: str, port: int, seconds: float) -> bool:
-    """Tell whether a port speaks TLS: that is why it closes a plain connection without an answer."""
-    context = calling_context()  # which trusts no certificate, so a handshake that gets that far is given up
+    """Probe whether a port speaks TLS, which would explain why it silently closed a plain connection."""
+    context = calling_context()  # trusts no CA, so the handshake ends at the server's certificate
     try:
         with socket.create_connection((host, port), seconds) as connection:
             context.wrap_socket(connection, server_hostname=host).close()
     except ssl.SSLCertVerificationError:
         return True
     except ssl.SSLError as error:
-        return error.reason in REFUSALS  # of our lack of a certificate, or of our version
+        return error.reason in REFUSALS  # it rejected our version or our lack of a certificate
     except OSError:
         return False
     return True
 
 
 def listening_context() -> ssl.SSLContext:
-    """Return what a server begins with. It shows no certificate and asks for none yet."""
+    """Return a base server context, which has no certificate yet and requests none."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    # Renegotiation is a way to make a server work for nothing. Resumed sessions would outlive the
-    # certificates with which they began; connections here live long, so a whole handshake each is cheap.
+    # Renegotiation is a denial-of-service vector, and resumed sessions would outlive their certificates.
+    # Connections are long-lived, so a full handshake for each is cheap.
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
     context.num_tickets = 0
     return context
 
 
 def calling_context(*, check_name: bool = True) -> ssl.SSLContext:
-    """Return what a client begins with. It demands a certificate and trusts no CA yet.
+    """Return a base client context, which requires a server certificate and trusts no CA yet.
 
-    Without `check_name` any name will do, and the caller must look at the certificate itself.
+    Without `check_name`, any host name is accepted and the caller must check the certificate's identity.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -102,7 +102,7 @@ def calling_context(*, check_name: bool = True) -> ssl.SSLContext:
 
 
 def trust(context: ssl.SSLContext, ca: str, what: str) -> None:
-    """Trust the CAs in a file. `what` names the setting in the sentence of the UsageError."""
+    """Load trusted CAs from a file. `what` names the setting in the message of the UsageError."""
     try:
         if ca == SYSTEM:
             context.load_default_certs()
@@ -116,10 +116,10 @@ def trust(context: ssl.SSLContext, ca: str, what: str) -> None:
 
 
 def show(context: ssl.SSLContext, cert: str, key: str, what: str, key_what: str) -> None:
-    """Show a certificate, with those between it and its CA, from a file. Raises UsageError."""
+    """Load the certificate chain and private key that this end presents. Raises UsageError."""
 
     def passphrase() -> NoReturn:
-        # Without this OpenSSL would ask at the terminal, and a server stand still.
+        # Without this callback OpenSSL would prompt on the terminal, and the server would hang.
         raise UsageError(f"{key_what} {key}: the key is encrypted; give it without a passphrase")
 
     try:
