@@ -1,9 +1,9 @@
-"""redis-py for a cluster of BalsaDB: calls go on when a server dies, and writes happen exactly once.
+"""A drop-in redis-py client for BalsaDB clusters, with automatic failover and exactly-once writes.
 
-    from balsadb.redis import Redis             # in the place of redis.Redis
-    from balsadb.redis.asyncio import Redis     # in the place of redis.asyncio.Redis
+    from balsadb.redis import Redis             # instead of redis.Redis
+    from balsadb.redis.asyncio import Redis     # instead of redis.asyncio.Redis
 
-`docs/redis-py.md` is the manual. `failover.py` has what is behind it.
+See `docs/redis-py.md` for the manual, and `failover.py` for the implementation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The same for asyncio: `from balsadb.redis.asyncio import Redis` in the place of `redis.asyncio.Redis`."""
+"""A drop-in replacement for `redis.asyncio`, with automatic failover and exactly-once writes."""
 
 from __future__ import annotations
 
@@ -28,26 +28,26 @@ __all__ = [
 
 
 class Never(Retry):
-    """As the blocking one."""
+    """Disables redis-py's own retries, which could repeat a write. `ClerkCore` retries instead."""
 
     def update_supported_errors(self, specified_errors: Any) -> None:
-        """Take none."""
+        """Ignore the errors: none is retried."""
 
 
 NEVER = Never(NoBackoff(), 0)
 
 
 class AsyncFailOver(FailOver):
-    """What redis-py's clients call, carried out by the event loop."""
+    """Implements redis-py's asyncio connection interface on top of `FailOver`."""
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
 
     async def connect(self) -> None:
-        """Have a connection to a server that answers."""
+        """Connect to any reachable server of the cluster."""
         await (super().connect() if self._is_busy else self._ensure())
 
     async def disconnect(self, *args: Any, **named: Any) -> None:
-        """Close the connection. Nothing that was under way is waited for."""
+        """Close the connection, abandoning any commands in flight."""
         try:
             await super().disconnect(*args, **named)
         finally:
@@ -55,32 +55,32 @@ class AsyncFailOver(FailOver):
                 self._forget("the connection was closed by this program")
 
     async def check_health(self) -> None:
-        """Do nothing: a dead server is noticed anyway."""
+        """Do nothing: failover detects dead servers without health checks."""
 
     async def send_command(self, *args: Any, **options: Any) -> None:
-        """Send a command, whose answer `read_response` returns."""
+        """Send a command; `read_response` returns its reply."""
         if await self._passes_by(args):
             await super().send_command(*args, **options)
         else:
             await self._submit([self._split(args)])
 
     async def send_packed_command(self, command: Any, check_health: bool = True) -> None:
-        """Send what `pack_commands` has made."""
+        """Send commands packed by `pack_commands`."""
         if isinstance(command, Packed):
             await self._submit(command)
         else:
             await super().send_packed_command(command, check_health=False)
 
     def pack_command(self, *args: Any) -> Any:
-        """Return a command for `send_packed_command`."""
+        """Pack one command for `send_packed_command`."""
         return super().pack_command(*args) if self._is_past else self.pack_commands([args])
 
     def pack_commands(self, commands: Iterable[Any]) -> Any:
-        """Return commands for `send_packed_command`."""
+        """Pack commands for `send_packed_command`."""
         return super().pack_commands(commands) if self._is_past else Packed(map(self._split, commands))
 
     async def read_response(self, disable_decoding: bool = False, *args: Any, **options: Any) -> Any:
-        """Return the next answer; raise it when it is an error."""
+        """Return the next reply, or raise it if it is an error."""
         if self._is_past:
             try:
                 return await super().read_response(disable_decoding, *args, **options)
@@ -124,7 +124,7 @@ class AsyncFailOver(FailOver):
                 async with asyncio.timeout(seconds):
                     return await self._parser.read_response(disable_decoding=True)
             except TimeoutError:
-                if not self._heard:  # a long answer takes its time, as with a socket that blocks
+                if not self._heard:  # like a socket timeout, this limits silence and not the whole reply
                     raise
 
     async def _pause(self, seconds: float) -> None:
@@ -132,27 +132,27 @@ class AsyncFailOver(FailOver):
 
 
 class Connection(AsyncFailOver, plain.Connection):
-    """A connection to whatever server of a cluster is there."""
+    """A connection that fails over between the servers of a cluster."""
 
 
 class SSLConnection(AsyncFailOver, PlainSSLConnection):
-    """The same with TLS."""
+    """A TLS connection that fails over between the servers of a cluster."""
 
 
 class ConnectionPool(Pool, plain.ConnectionPool):
-    """redis-py's pool with connections that survive their server."""
+    """A redis-py connection pool whose connections fail over between servers."""
 
     kinds = Connection, SSLConnection
 
 
 class BlockingConnectionPool(Pool, plain.BlockingConnectionPool):
-    """The same, which waits for a free connection when it has as many as it may."""
+    """A pool of failover connections that waits for a free one at `max_connections`."""
 
     kinds = Connection, SSLConnection
 
 
 class PubSub(PlainPubSub):
-    """redis-py's, which goes on at another server when its own has gone."""
+    """A redis-py `PubSub` that resubscribes on another server when its server fails."""
 
     async def _execute(self, conn: Any, command: Any, *args: Any, **named: Any) -> Any:
         while True:
@@ -160,13 +160,13 @@ class PubSub(PlainPubSub):
                 return await super()._execute(conn, command, *args, **named)
             except (redis.ConnectionError, redis.TimeoutError):
                 await conn.disconnect()
-                await conn.connect()  # it subscribes again, or raises when no server is there in time
+                await conn.connect()  # resubscribes, or raises if no server is reachable in time
                 if not conn.is_listening:
                     raise
 
 
 class Redis(Client, plain.Redis):  # type: ignore[misc]  # redis-py's own bases don't agree either
-    """redis-py's client for asyncio, as the blocking one in `balsadb.redis`."""
+    """A drop-in `redis.asyncio.Redis` with failover. See `balsadb.redis.Redis` for the arguments."""
 
     plain, pool, messages = plain.Redis, ConnectionPool, PubSub
 

@@ -1,4 +1,4 @@
-"""Celery's broker and result backend for `balsadb://`, made known to it when this module is imported.
+"""Importing this module registers `balsadb://` as a Celery broker and result backend.
 
 import balsadb.redis.celery
 
@@ -19,10 +19,10 @@ from balsadb.redis.settings import read_url
 
 
 class Backend(RedisBackend):
-    """Celery's backend for Redis, with our connections.
+    """Celery's Redis result backend, with failover connections.
 
-    It uses redis-py's own `PubSub`, which says when a connection was lost: Celery then reads the results of
-    which it has not heard meanwhile.
+    It keeps redis-py's own `PubSub`, which reports a lost connection, so that Celery fetches the results that
+    it missed in the meantime.
     """
 
     connection_class_ssl = SSLConnection
@@ -35,7 +35,7 @@ class Backend(RedisBackend):
         return {"connection_class": kind, **defaults, "port": None, **found}
 
     def as_uri(self, include_password: bool = False) -> str:
-        """Return the URL as it may be shown."""
+        """Return the URL, with the password masked unless `include_password` is set."""
         url = self.url or ""
         return url if include_password else re.sub(r"(://[^/]*?:)[^/]*@", r"\1**@", url)
 

@@ -1,4 +1,4 @@
-"""The blocking client."""
+"""The synchronous `Redis` client and its `PubSub`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from balsadb.redis.making import Client
 
 
 class PubSub(PlainPubSub):
-    """redis-py's, which goes on at another server when its own has gone."""
+    """A redis-py `PubSub` that resubscribes on another server when its server fails."""
 
     def _execute(self, conn: Any, command: Any, *args: Any, **named: Any) -> Any:
         while True:
@@ -20,19 +20,19 @@ class PubSub(PlainPubSub):
                 return super()._execute(conn, command, *args, **named)
             except (redis.ConnectionError, redis.TimeoutError):
                 conn.disconnect()
-                conn.connect()  # it subscribes again, or raises when no server is there in time
+                conn.connect()  # resubscribes, or raises if no server is reachable in time
                 if not conn.is_listening:
                     raise
 
 
 class Redis(Client, redis.Redis):
-    """redis-py's client for a cluster of BalsaDB: calls go on when a server dies, and writes happen once.
+    """A drop-in `redis.Redis` for a BalsaDB cluster, with automatic failover and exactly-once writes.
 
         r = Redis.from_url("balsadb://10.0.0.1:7001,10.0.0.2:7001/1")
         r = Redis(host="10.0.0.1,10.0.0.2", port=7001, db=1)
 
-    Without a host it takes the servers of BALSADB_SERVERS, else 127.0.0.1:7001-7003; other members are found
-    by itself. `socket_timeout` is for how many seconds a call may take in all, 10 if nothing is said. All
+    `host` defaults to BALSADB_SERVERS, or else 127.0.0.1:7001-7003; the other members are discovered
+    automatically. `socket_timeout` limits a whole call in seconds, retries included, and defaults to 10. All
     other arguments are those of `redis.Redis`.
     """
 

@@ -1,4 +1,4 @@
-"""The blocking connections, and their pool."""
+"""The synchronous failover connections and their pools."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Return the result of a coroutine that waits for nothing but our own socket, which blocks."""
+    """Run a coroutine that never suspends, because it only uses a blocking socket."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -28,38 +28,38 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 class Never(Retry):
-    """The core sends again what may be sent again. redis-py would do so without knowing whether it may."""
+    """Disables redis-py's own retries, which could repeat a write. `ClerkCore` retries instead."""
 
     def update_supported_errors(self, specified_errors: Any) -> None:
-        """Take none."""
+        """Ignore the errors: none is retried."""
 
 
 NEVER: Final = Never(NoBackoff(), 0)
 
 
 class Blocking(FailOver):
-    """What redis-py's clients call, carried out with a socket that blocks."""
+    """Implements redis-py's synchronous connection interface on top of `FailOver`."""
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
 
     def connect(self) -> None:
-        """Have a connection to a server that answers."""
+        """Connect to any reachable server of the cluster."""
         if self._is_busy:
             super().connect()
         else:
             run(self._ensure())
 
     def disconnect(self, *args: Any, **named: Any) -> None:
-        """Close the connection. Nothing that was under way is waited for."""
+        """Close the connection, abandoning any commands in flight."""
         super().disconnect(*args, **named)
         if not self._is_busy:
             self._forget("the connection was closed by this program")
 
     def check_health(self) -> None:
-        """Do nothing: a dead server is noticed anyway."""
+        """Do nothing: failover detects dead servers without health checks."""
 
     def send_command(self, *args: Any, **options: Any) -> None:
-        """Send a command, whose answer `read_response` returns."""
+        """Send a command; `read_response` returns its reply."""
         if run(self._passes_by(args)):
             self._socket.settimeout(None if self.is_listening else self.socket_timeout)
             super().send_command(*args, **options)
@@ -67,22 +67,22 @@ class Blocking(FailOver):
             run(self._submit([self._split(args)]))
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
-        """Send what `pack_commands` has made."""
+        """Send commands packed by `pack_commands`."""
         if isinstance(command, Packed):
             run(self._submit(command))
         else:
             super().send_packed_command(command, check_health=False)
 
     def pack_command(self, *args: Any) -> Any:
-        """Return a command for `send_packed_command`."""
+        """Pack one command for `send_packed_command`."""
         return super().pack_command(*args) if self._is_past else self.pack_commands([args])
 
     def pack_commands(self, commands: Iterable[Any]) -> Any:
-        """Return commands for `send_packed_command`."""
+        """Pack commands for `send_packed_command`."""
         return super().pack_commands(commands) if self._is_past else Packed(map(self._split, commands))
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
-        """Return the next answer; raise it when it is an error."""
+        """Return the next reply, or raise it if it is an error."""
         if self._is_past:
             try:
                 return super().read_response(disable_decoding, **options)
@@ -110,7 +110,7 @@ class Blocking(FailOver):
             super().connect()
         finally:
             self.socket_timeout = lasting
-        self._parser.on_connect(self)  # it keeps a copy
+        self._parser.on_connect(self)  # the parser keeps its own copy of the timeout
 
     async def _hang_up(self) -> None:
         self.disconnect()
@@ -128,20 +128,20 @@ class Blocking(FailOver):
 
 
 class Connection(Blocking, redis.Connection):
-    """A connection to whatever server of a cluster is there."""
+    """A connection that fails over between the servers of a cluster."""
 
 
 class SSLConnection(Blocking, redis.SSLConnection):
-    """The same with TLS."""
+    """A TLS connection that fails over between the servers of a cluster."""
 
 
 class ConnectionPool(Pool, redis.ConnectionPool):
-    """redis-py's pool with connections that survive their server."""
+    """A redis-py connection pool whose connections fail over between servers."""
 
     kinds = Connection, SSLConnection
 
 
 class BlockingConnectionPool(Pool, redis.BlockingConnectionPool):
-    """The same, which waits for a free connection when it has as many as it may."""
+    """A pool of failover connections that waits for a free one at `max_connections`."""
 
     kinds = Connection, SSLConnection

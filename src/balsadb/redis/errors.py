@@ -1,7 +1,7 @@
-"""What a caller of redis-py's methods gets when a call came to no end.
+"""The exceptions of `balsadb.redis` for calls that got no reply.
 
-Each is both: the exception that programs which use redis-py catch, and the one of the Clerk, which says
-whether the command may have happened.
+Each inherits from the redis-py exception that existing programs catch, and from the Clerk's exception that
+says whether the command may have taken effect.
 """
 
 from __future__ import annotations
@@ -12,26 +12,26 @@ from balsadb import errors
 
 
 class NotApplied(errors.NotApplied, redis.ConnectionError):
-    """The command certainly did not happen, and will not."""
+    """The command certainly did not take effect, and never will."""
 
 
 class OutcomeUnknown(errors.OutcomeUnknown, redis.TimeoutError):
-    """The command may have happened, once."""
+    """The command may have taken effect, at most once."""
 
 
 class TransactionUnknown(errors.OutcomeUnknown, redis.RedisError):
-    """The same of a transaction with WATCH.
+    """A transaction with WATCH may have taken effect, at most once.
 
-    No `TimeoutError`: redis-py would make a `WatchError` of it, upon which programs do everything again.
+    This is not a `TimeoutError`, which redis-py would turn into a `WatchError` and so trigger a retry.
     """
 
 
 class ReplyLost(errors.ReplyLost, redis.ResponseError):
-    """The command happened, once, and its reply was too large to be kept."""
+    """The command took effect exactly once, but its reply was too large to be stored."""
 
 
 def translate(error: errors.ClientError, watched: bool = False) -> redis.RedisError:
-    """Return what redis-py's callers expect in the place of a Clerk's error."""
+    """Convert a Clerk's error into the exception that redis-py's callers expect."""
     kind: type[redis.RedisError]
     if isinstance(error, errors.ReplyLost):
         kind = ReplyLost

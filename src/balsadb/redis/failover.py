@@ -1,16 +1,15 @@
-"""What makes a connection of redis-py survive its server.
+"""Failover and exactly-once writes for redis-py connections.
 
-A redis-py client writes commands to a connection and then reads as many answers. `FailOver` stands between
-the two and the socket. It hands the commands to a `ClerkCore`, which numbers writes in a session, chooses a
-server, and says what is sent again after a failure; answers are given out when they are final. So all that
-redis-py builds upon connections works as it is: pools, pipelines, locks, scripts, response callbacks, both
-protocols.
+A redis-py client writes commands to a connection and then reads as many replies. `FailOver` sits between the
+client and the socket. It hands the commands to a `ClerkCore`, which numbers writes in a session, picks a
+server, and decides what to retry; replies are returned once they are final. So everything that redis-py
+builds on connections works unchanged: pools, pipelines, locks, scripts, response callbacks, RESP2 and RESP3.
 
-Both kinds of connections share this module. What is `async` here is driven by the event loop in the one, and
-in the other runs through at once, since its socket blocks (`connection.py`).
+Synchronous and asyncio connections share this module. With asyncio the event loop drives the `async` methods;
+with a blocking socket they run to completion without suspending (`connection.py`).
 
-Some commands make a connection their own: SUBSCRIBE and its like, MONITOR, and a MULTI sent by itself. Then
-commands and answers go past the core until that ends, and a failure is left to redis-py.
+Some commands take over the connection: the SUBSCRIBE family, MONITOR, and a MULTI sent on its own. Commands
+and replies then bypass the core until that mode ends, and failures are left to redis-py.
 """
 
 from __future__ import annotations
@@ -40,58 +39,58 @@ from balsadb.redis.errors import translate
 from balsadb.redis.settings import read_servers
 from balsadb.resp.decode import ReplyParser
 
-Base: Any = object  # for type checkers: it has all that redis-py's connections have
+Base: Any = object  # untyped, because the attributes come from redis-py's connection classes
 
 TIMEOUT: Final = 10.0
-"""Seconds that a call may take in all where no `socket_timeout` is given."""
+"""Default limit for a whole call in seconds, if no `socket_timeout` is given."""
 COMMANDS_A_SECOND: Final = 1_000
-"""A pipeline may take a second more for each group of this many commands."""
+"""A pipeline's timeout grows by one second per this many commands."""
 CONNECT_TIMEOUT: Final = 1.0
-"""Seconds after which a server that does not accept a connection is passed over."""
+"""Seconds to wait for a connection before trying the next server."""
 WAKE_SECONDS: Final = 60.0
-"""Nothing waits for longer without looking at the clock."""
+"""Longest single wait in seconds, after which the deadlines are checked again."""
 ABSENCE: Final = 1.0
-"""Seconds without a call after which answers that have come are read before the clock is looked at."""
+"""After this many seconds between calls, buffered replies are read before deadlines are checked."""
 
 LISTENING: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR".split())
-"""Commands after which a server speaks without being asked, until the connection is closed."""
+"""Commands after which the server pushes messages until the connection is closed."""
 READS_OF_KEYS: Final = READS.difference(
     b"CLUSTER COMMAND DBSIZE ECHO HSCAN INFO KEYS LASTSAVE PING PUBSUB RANDOMKEY ROLE SCAN SSCAN TIME "
     b"ZSCAN".split()
 )
-"""Reads that a session can hold."""
+"""Reads that may run inside a session."""
 READ_WHOLE: Final = frozenset(b"EXISTS MGET SDIFF SINTER SUNION".split())
-"""Reads that have keys only."""
+"""Reads whose arguments are all keys."""
 WATCHED_MAX: Final = 100
-"""This many are read again when the connection was lost between WATCH and EXEC."""
+"""Maximum number of commands replayed to revalidate a WATCH after a reconnect."""
 ENDS_OF_MULTI: Final = frozenset(b"EXEC DISCARD RESET".split())
 ABOUT_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
-"""Forms of CLIENT that must not be repeated. The others are about the connection, to whatever server."""
+"""CLIENT subcommands that must not be retried. The others only affect the connection itself."""
 
 KEEPALIVE: Final = {
     getattr(socket, name): value
     for name, value in (("TCP_KEEPIDLE", 3), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 3))
     if hasattr(socket, name)
 }
-"""A client that only listens learns within seconds that a server's machine is gone."""
+"""TCP keepalive settings, so that a subscriber notices a dead machine within seconds."""
 
 members_of: dict[tuple[Address, ...], list[Address]] = {}
-"""The members of a cluster when last heard, the leader first, by the addresses that were given."""
+"""The last known members of each cluster, leader first, keyed by the configured addresses."""
 
 
 class Answer:
-    """What the caller reads for one command, or for one transaction."""
+    """The pending reply to one command, or the replies to one transaction."""
 
     __slots__ = ("call", "early", "refusal", "rounds")
 
     def __init__(self, rounds: Iterator[Command] | None = None) -> None:
         self.call: Call
         self.early: list[Any] = []
-        """Of a transaction: the answers before that of EXEC, of all attempts."""
+        """For a transaction, the replies that precede EXEC's, from all attempts."""
         self.refusal: redis.RedisError | None = None
-        """What redis-py has made of the last error."""
+        """The exception that redis-py's parser made of the last error reply."""
         self.rounds = rounds
-        """Of a command that waits: what to send when an attempt has found nothing."""
+        """For a blocking command, the commands to reissue while attempts find nothing."""
 
 
 class Packed(list[list[bytes]]):
@@ -100,7 +99,7 @@ class Packed(list[list[bytes]]):
 
 @cache
 def telling(parser: Any) -> Any:
-    """Return a parser like this one, whose exceptions keep what the server said in `said`."""
+    """Subclass a redis-py parser so that its exceptions keep the raw error reply in `said`."""
 
     class Parser(parser):
         @classmethod
@@ -113,9 +112,9 @@ def telling(parser: Any) -> Any:
 
 
 class FailOver(Base):
-    """Base of both connections, before redis-py's own in their order of inheritance."""
+    """Mixin that adds failover to a redis-py connection class, which it must precede in the MRO."""
 
-    if TYPE_CHECKING:  # how to use the socket; a blocking one is done when these return
+    if TYPE_CHECKING:  # socket I/O, which the synchronous and asyncio subclasses implement
         socket_timeout: Any
 
         @property
@@ -135,47 +134,47 @@ class FailOver(Base):
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
             prefer_leader=False,  # that would take a second socket; `_move` does it between calls
-            calls_max=2**62,  # a pipeline is as long as it is
+            calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
-        self._is_busy = False  # redis-py connects, logs in or closes, all by itself
+        self._is_busy = False  # True while redis-py itself connects, logs in or disconnects
         self._begin()
         first, port = self._servers[0]
         super().__init__(host=first, port=port, **settings)
 
     def _begin(self) -> None:
-        """Have no session and no connection, as at first and after a fork."""
+        """Start without a session or a connection, initially and after a fork."""
         self.pid = os.getpid()
         members = members_of.get(self._servers, [])
         servers = sorted(self._servers, key=lambda server: server not in members[:1])
-        # A cluster that was there before is waited for.
+        # Don't fail fast if this cluster has been reachable before.
         options = replace(self._options, fail_fast=False if members else None)
-        # `secure`: whether a server speaks TLS is no question here, redis-py's handshake tells.
+        # `secure=True` turns off the core's TLS probing, since redis-py handles TLS.
         self._core = ClerkCore(servers, options, random.SystemRandom(), secure=True)
-        self._number = 0  # the core's, of the connection that the socket is; 0: none
-        self._answers: deque[tuple[Answer, int]] = deque()  # what is to be read yet, each with its place
-        self._goes_past = False  # commands and answers pass by the core
-        self._ends = False  # the next answer ends that
-        self.is_listening = False  # the server speaks without being asked
-        self._watched: list[Call] = []  # WATCH, and what was read since: a transaction will rest on it
-        self._leader: Address | None = None  # to which it has moved, or tried to
-        self._turned_away: Exception | None = None  # why a server did not let us in
-        self._left_at = monotonic()  # when the program got the last result
+        self._number = 0  # the core's id of the current socket; 0 for none
+        self._answers: deque[tuple[Answer, int]] = deque()  # unread replies, with their positions
+        self._goes_past = False  # commands and replies bypass the core
+        self._ends = False  # the next reply ends the bypass
+        self.is_listening = False  # the server pushes messages
+        self._watched: list[Call] = []  # WATCH and the reads since, on which a transaction depends
+        self._leader: Address | None = None  # the leader that we last tried to move to
+        self._turned_away: Exception | None = None  # why a server rejected the login
+        self._left_at = monotonic()  # when control last returned to the caller
 
     # ------------------------------------------------------------------ what redis-py calls
 
     def set_parser(self, parser_class: Any) -> None:
-        """Choose the parser of answers."""
+        """Set the reply parser, wrapped to keep raw error replies."""
         super().set_parser(telling(parser_class))
 
     def _split(self, words: Sequence[Any]) -> list[bytes]:
-        """Return the words of a command as they are sent."""
+        """Encode a command's arguments, splitting a name such as "CONFIG GET" in two."""
         encode = self.encoder.encode
         name, *others = words
         return [*bytes(encode(name)).split(), *[bytes(encode(word)) for word in others]]
 
     def _decode(self, reply: Any) -> Any:
-        """Return an answer with texts in the place of bytes, if the client wants that."""
+        """Decode the `bytes` in a reply to `str`, if `decode_responses` is set."""
         if not self.encoder.decode_responses:
             return reply
         match reply:
@@ -190,7 +189,7 @@ class FailOver(Base):
         return reply
 
     async def _passes_by(self, words: Sequence[Any]) -> bool:
-        """Tell whether a command goes straight to the socket, and its answer comes from there."""
+        """Tell whether a command bypasses the core, and enter bypass mode if it starts one."""
         name = self._split(words[:1])[0].upper()
         if name in LISTENING or name == b"MULTI":
             if not self._is_busy:
@@ -202,17 +201,17 @@ class FailOver(Base):
 
     @property
     def _is_past(self) -> bool:
-        """Tell whether redis-py has the socket for itself."""
+        """Tell whether redis-py is using the socket directly."""
         return self._is_busy or self._goes_past
 
     def _note_end(self) -> None:
-        """Note that an answer was read straight from the socket."""
+        """Leave bypass mode if the reply just read was the one that ends it."""
         if self._ends:
             self._goes_past = self._ends = False
 
     @property
     def is_awaited(self) -> bool:
-        """Tell whether an answer is to be read yet."""
+        """Tell whether a reply is still to be read."""
         return bool(self._answers)
 
     async def _submit(self, commands: list[list[bytes]]) -> None:
@@ -239,7 +238,7 @@ class FailOver(Base):
         is_followed = False
         for words, (_, one) in zip(reversed(commands), reversed(prepared), strict=True):
             if is_followed and words[0].upper() in READS_OF_KEYS:
-                one.kind = Kind.ONCE  # asked again it would see what the writes behind it have done
+                one.kind = Kind.ONCE  # a retry would otherwise see the effects of later writes
             is_followed = is_followed or one.kind is Kind.ONCE
         return prepared
 
@@ -283,10 +282,10 @@ class FailOver(Base):
         return reply
 
     async def _catch_up(self, answer: Answer) -> None:
-        """Take the answers that have come while the program did something else.
+        """Read the replies that arrived while the caller was busy, and extend the deadlines by that time.
 
-        That time is not the server's. Celery leaves an answer with a task unread for as long as another task
-        runs; by then the session may be over in which it could be asked for again.
+        Celery leaves a reply that carries a task unread for as long as another task runs. By then the session
+        in which the command could be retried may have expired.
         """
         absence = monotonic() - self._left_at
         if absence < ABSENCE:
@@ -297,7 +296,7 @@ class FailOver(Base):
             pass
 
     async def _wait_on(self, answer: Answer) -> None:
-        """Send a command that waits anew, until it has found something or its time is over."""
+        """Reissue a blocking command until it returns something or its timeout is over."""
         for again in answer.rounds or ():
             if not (answer.call.reply is answer.call.error is None and self._answers):
                 return
@@ -306,7 +305,7 @@ class FailOver(Base):
             await self._until(lambda: answer.call.done)
 
     def _note_watch(self, call: Call) -> None:
-        """Keep in mind what is watched, and what was read since."""
+        """Record WATCH commands and the reads since, for revalidation after a reconnect."""
         start = call.command.body[:16].upper()
         if b"\r\nEXEC\r\n" in start or b"\r\nUNWATCH\r\n" in start:
             self._watched = []
@@ -314,7 +313,7 @@ class FailOver(Base):
             self._watched = [*self._watched, call][: WATCHED_MAX + 1]
 
     async def _ensure(self) -> None:
-        """Have a connection to a server."""
+        """Connect to a server, unless already connected."""
         if self._is_open and self._number:
             return
         call = self._core.submit(command(Kind.READ, b"PING"), monotonic() + self._patience)
@@ -343,7 +342,7 @@ class FailOver(Base):
     # ------------------------------------------------------------------ what the core wants
 
     async def _until(self, is_so: Callable[[], bool]) -> None:
-        """Carry out what the core wants, and tell it what comes of it."""
+        """Perform the core's actions and feed it the events, until `is_so()` is true."""
         core = self._core
         try:
             while not is_so():
@@ -359,7 +358,7 @@ class FailOver(Base):
                         case Close(number) if number == self._number:
                             self._number = 0
                             await self._cut()
-                if not actions and not is_so():  # a call may have ended by the clock
+                if not actions and not is_so():  # the tick may have timed out the call
                     seconds = max(0.001, min((core.wake_at() or inf) - monotonic(), WAKE_SECONDS))
                     await (self._receive(seconds) if core.awaits(self._number) else self._pause(seconds))
         except BaseException:
@@ -375,7 +374,7 @@ class FailOver(Base):
         await self._leave("another server was chosen")
         self.host, self.port = address
         try:
-            # A server that hangs accepts connections, too, and never answers.
+            # Use a timeout, because a hung server still accepts connections.
             await self._busily(self._dial(min(self._patience, self._options.answer_timeout)))
             if self._watched and not await self._watch_again():
                 await self._let_watch_fail()
@@ -392,16 +391,17 @@ class FailOver(Base):
             core.connected(number, monotonic())
 
     async def _watch_again(self) -> bool:
-        """Watch the same keys again, and tell whether the program would read the same from them.
+        """Replay WATCH and the reads since on a new connection, and tell whether the replies are the same.
 
-        Then its transaction may go on. A key of which it has read nothing may have changed meanwhile.
+        If so, the transaction may proceed. A watched key that was never read can't be revalidated, so it
+        fails.
         """
         calls = self._watched
         if len(calls) > WATCHED_MAX or any(call.error for call in calls):
             return False
         unread: set[bytes] = set()
-        for call in [*calls, *(answer.call for answer, _ in self._answers)]:  # those under way are sent again
-            sent = ReplyParser().feed(call.command.encoded())[-1]  # a command looks like a reply
+        for call in [*calls, *(answer.call for answer, _ in self._answers)]:  # pending calls will be resent
+            sent = ReplyParser().feed(call.command.encoded())[-1]  # a command parses as an array reply
             name, *words = cast(list[bytes], sent)
             if name.upper() == b"WATCH" and call.done:
                 unread.update(words)
@@ -414,10 +414,10 @@ class FailOver(Base):
         return replies == [call.reply for call in calls]
 
     async def _let_watch_fail(self) -> None:
-        """Have the next EXEC do nothing.
+        """Make the next EXEC abort, as if a watched key had changed.
 
-        A server does so when the database was changed after a WATCH. If the EXEC has run before, in its
-        session, the answer is that of the first time nevertheless.
+        The server aborts it if the selected database changed after a WATCH. If this EXEC has already run in
+        its session, it still returns its original reply.
         """
         words = ("WATCH", "k"), ("SELECT", 0 if self.db else 1), ("SELECT", self.db or 0)
         await self._write(b"".join(command(Kind.READ, *one).encoded() for one in words))
@@ -427,7 +427,7 @@ class FailOver(Base):
                 raise reply
 
     async def _move(self) -> None:
-        """Go to the leader if it is another server than ours, which has to ask it for everything."""
+        """Switch to the leader, if it is a configured server, to save the forwarding hop."""
         leader = next(iter(members_of.get(self._servers, [])), None)
         if leader != self._leader and leader in self._servers:
             self._leader = leader
@@ -463,7 +463,7 @@ class FailOver(Base):
         try:
             reply = await self._read(seconds)
         except (TimeoutError, redis.TimeoutError):
-            return False  # the core knows what that means
+            return False  # the core handles timeouts
         except OSError as error:
             await self._lose(describe_failure(error))
             return False

@@ -1,12 +1,12 @@
-"""kombu's transport for `balsadb://`, which this module makes known to it when it is imported.
+"""Importing this module registers `balsadb://` as a kombu transport.
 
-It is kombu's own for Redis, with three differences:
+It extends kombu's Redis transport in three ways:
 
-* A worker waits for the sockets of its connections in an event loop. A connection here may have another
-  socket after a call, so that has to be told to the loop.
-* For each message a worker writes three times: it takes it, notes that it has it, and removes that note. It
-  waits for the first of these, and for the other two only when it has nothing else to do.
-* A worker whose tasks take milliseconds takes several messages at a time, as many as it may have
+* A worker polls its connections' sockets in an event loop. Failover can replace a connection's socket during
+  a call, so the new one is registered with the loop.
+* A worker writes three times per message: it pops it, records it as unacknowledged, and removes that record.
+  It waits for the first write, and for the other two only when it is idle.
+* A worker whose tasks take milliseconds pops several messages at a time, up to its prefetch limit
   (`worker_prefetch_multiplier`).
 """
 
@@ -30,17 +30,17 @@ from balsadb.redis.connection import Connection, SSLConnection
 from balsadb.redis.settings import read_url
 
 UNREAD_MAX: Final = 1_000
-"""This many answers may wait to be read; then a note waits for those before it."""
+"""Maximum number of unread replies; at this limit, a write first waits for the earlier ones."""
 TAKEN_MAX: Final = 16
-"""Messages that are taken at a time where a worker may have any number."""
+"""Maximum messages per pop for a worker without a prefetch limit."""
 QUICK_SECONDS: Final = 0.01
-"""A worker that takes longer for a message takes one at a time, and leaves the others to other workers."""
+"""A worker that needs longer per message pops one at a time, leaving the rest to other workers."""
 
 
 class QoS(theirs.Channel.QoS):
-    """What a worker has taken and not acknowledged, which is also noted in the database.
+    """Tracks a worker's unacknowledged messages, and records them in the database.
 
-    After a crash of the worker others find the note and take the message again.
+    If the worker crashes, other workers find the records and redeliver the messages.
     """
 
     def __init__(self, *args: Any, **named: Any) -> None:
@@ -48,14 +48,14 @@ class QoS(theirs.Channel.QoS):
         self._begin()
 
     def _begin(self) -> None:
-        """Have no connection, as at first and after a fork: its socket and its answers are the parent's."""
+        """Start without a connection, initially and after a fork, when the old one is the parent's."""
         self._pid = os.getpid()
-        self._lock = RLock()  # pools of threads acknowledge in any of them
+        self._lock = RLock()  # with a thread pool, any thread may acknowledge
         self._connection: Any = None
         self._unread = 0
 
     def append(self, message: Any, delivery_tag: Any) -> None:
-        """Note that this worker has a message, and those that came with it."""
+        """Record a message as unacknowledged, along with those that were popped with it."""
         if delivery_tag in self._delivered:
             return
         times: list[Any] = []
@@ -68,12 +68,12 @@ class QoS(theirs.Channel.QoS):
         self._write(["ZADD", self.unacked_index_key, *times], ["HSET", self.unacked_key, *notes])
 
     def ack(self, delivery_tag: Any) -> None:
-        """Remove that note."""
+        """Acknowledge a message by removing its record."""
         self._write(["ZREM", self.unacked_index_key, delivery_tag], ["HDEL", self.unacked_key, delivery_tag])
         virtual.QoS.ack(self, delivery_tag)
 
     def reject(self, delivery_tag: Any, requeue: bool = False) -> None:
-        """Remove the note of a message that the consumer refuses, or put the message back into its queue."""
+        """Remove the record of a rejected message, and put the message back if `requeue` is set."""
         self.settle()
         super().reject(delivery_tag, requeue)
 
@@ -98,7 +98,7 @@ class QoS(theirs.Channel.QoS):
             self._unread += len(commands) + 2
 
     def settle(self) -> None:
-        """Wait until all notes are in the database."""
+        """Wait for the replies to all pipelined writes of records."""
         if self._pid != os.getpid():
             self._begin()
         with self._lock:
@@ -107,7 +107,7 @@ class QoS(theirs.Channel.QoS):
                 try:
                     reply = self._connection.read_response()
                 except BaseException:
-                    self._unread = 0  # the connection has forgotten the others
+                    self._unread = 0  # the connection has dropped the other replies
                     raise
                 for result in reply if isinstance(reply, list) else ():
                     if isinstance(result, Exception):
@@ -122,17 +122,17 @@ class QoS(theirs.Channel.QoS):
 
 
 class BatchedPop:
-    """Has a connection take several messages where kombu asks for one."""
+    """Connection mixin that turns kombu's BRPOP into a BLMPOP of several messages."""
 
     at_a_time = 1
     _is_busy: bool
     _took = False
     others: tuple[bytes, list[bytes]] | None = None
-    """The queue, and what came with the message that was read last."""
+    """The queue of the last pop, and the messages that were popped along with the first."""
 
     def send_command(self, *words: Any, **options: Any) -> None:
-        """Send a command."""
-        if not self._is_busy:  # it may have to connect again before it can read the answer
+        """Send a command, replacing BRPOP with BLMPOP if `at_a_time` is above 1."""
+        if not self._is_busy:  # ignore the handshake commands of a reconnect
             self._took = words[0] == "BRPOP" and self.at_a_time > 1
         if self._took and words[0] == "BRPOP":
             *queues, seconds = words[1:]
@@ -140,7 +140,7 @@ class BatchedPop:
         super().send_command(*words, **options)  # type: ignore[misc]
 
     def read_response(self, *arguments: Any, **options: Any) -> Any:
-        """Return an answer, as to BRPOP."""
+        """Return the next reply, converting BLMPOP's into the form of BRPOP's."""
         reply = super().read_response(*arguments, **options)  # type: ignore[misc]
         if self._is_busy or not self._took or reply is None:
             return reply
@@ -150,22 +150,25 @@ class BatchedPop:
 
 
 class SeveralConnection(BatchedPop, Connection):
-    """A connection that can take several messages."""
+    """A failover connection that can pop several messages at once."""
 
 
 class SeveralSSLConnection(BatchedPop, SSLConnection):
-    """The same with TLS."""
+    """A TLS failover connection that can pop several messages at once."""
 
 
 class Channel(theirs.Channel):
-    """kombu's, with our connections."""
+    """kombu's Redis channel, with failover connections."""
 
     QoS = QoS
     connection_class = SeveralConnection
     connection_class_ssl = SeveralSSLConnection
     socket_timeout = 60.0
-    """Seconds for a call. Celery sends again what has failed, and the task runs twice; and a worker that gets
-    no answer may have lost one."""
+    """Timeout for a call in seconds.
+
+    It is long because Celery resends a failed call, so that a task runs twice, and because a pop without a
+    reply may lose a task.
+    """
     _in_poll: Any
     _takes_one = False
     _came_at = 0.0
@@ -173,7 +176,7 @@ class Channel(theirs.Channel):
 
     def __init__(self, *args: Any, **named: Any) -> None:
         self._taken: deque[tuple[Any, str]] = deque()
-        """Messages that wait for their turn, each with its queue."""
+        """Popped messages that await delivery, each with its queue."""
         super().__init__(*args, **named)
 
     def _connparams(self, *args: Any, **named: Any) -> dict[str, Any]:
@@ -184,8 +187,8 @@ class Channel(theirs.Channel):
         try:
             return bool(super()._receive())
         except self.connection_errors:
-            # Told of it, the worker would give back its tasks and begin anew. This way the event loop has the
-            # connection made again, and subscribes.
+            # If the error propagated, the worker would requeue its tasks and restart. After a disconnect, the
+            # event loop just reconnects and resubscribes.
             self.subclient.connection.disconnect()
             return False
 
@@ -197,12 +200,12 @@ class Channel(theirs.Channel):
         waiting, place = self.client.connection, (self, self.client, "BRPOP")
         cycle = self.connection.cycle
         if waiting.is_awaited and cycle._chan_to_sock.get(place) is not waiting._sock:
-            # It went to another server to send this, and the event loop knows the old socket.
+            # The connection failed over while sending, and the event loop still polls the old socket.
             self._in_poll = waiting
             cycle._register(*place)
 
     def _choose_number(self) -> int:
-        """Return how many messages to take next: ever more while they are dealt with quickly."""
+        """Return how many messages to pop next, doubling while they are processed quickly."""
         before, loop = self.client.connection.at_a_time, self.connection.cycle.loop
         slow = monotonic() - self._came_at > QUICK_SECONDS * before
         if slow or self._takes_one or not hasattr(loop, "_waker"):
@@ -220,11 +223,11 @@ class Channel(theirs.Channel):
             self._takes_one = True  # this user may use BRPOP and not BLMPOP
             raise Empty from None
         finally:
-            if self.take_others():  # the consumer makes no notes, so a crash would lose the others
+            if self.take_others():  # the consumer keeps no records, so a crash would lose the extra messages
                 self._takes_one = True
 
     def take_others(self) -> list[Any]:
-        """Return what came with the last message. It is delivered in the next rounds of the loop."""
+        """Return the messages popped along with the last one, and queue them for later delivery."""
         connection = self.client.connection
         if connection is None or connection.others is None:
             return []
@@ -242,38 +245,38 @@ class Channel(theirs.Channel):
         return True
 
     def close(self) -> None:
-        """Give back what is not acknowledged, and close all connections."""
+        """Requeue the unacknowledged messages, and close all connections."""
         qos = self._qos
         if isinstance(qos, QoS):
             with contextlib.suppress(*self.connection_errors):
                 qos.settle()
         super().close()
-        self._disconnect_pools()  # again, since messages were given back after the first time
+        self._disconnect_pools()  # again, because requeueing has reopened connections
         if isinstance(qos, QoS):
             qos.leave()
 
     def _poll_error(self, type: str, **options: Any) -> None:
-        self.handlers[type]()  # what is read must not be thrown away: there may be a message
+        self.handlers[type]()  # don't discard the reply, which may carry a message
 
 
 class Poller(theirs.MultiChannelPoller):
-    """kombu's, which is asked to wait when a worker has nothing else to do."""
+    """kombu's poller, which also delivers batched messages and flushes records when the worker is idle."""
 
     loop: Any = None
-    """The event loop that asks, if one does."""
+    """The worker's event loop, if it has one."""
 
     def on_poll_start(self) -> None:
-        """Ask for the next messages, and wait for the notes of the last ones meanwhile."""
+        """Deliver batched messages and request more. If there were none, wait for the pending records."""
         delivered = [channel.deliver_next() for channel in list(self._channels)]
         super().on_poll_start()
         if any(delivered):
-            self.loop._waker.wake()  # there is more to do than to wait for sockets
+            self.loop._waker.wake()  # more messages may be queued, so don't block in the poll
         else:
             self._settle()
 
     def get(self, *arguments: Any, **options: Any) -> Any:
         """Wait for a message, without an event loop."""
-        self._settle()  # up to 5.5 kombu does not call the method above here
+        self._settle()  # up to 5.5, kombu's `get` does not call `on_poll_start`
         return super().get(*arguments, **options)
 
     def _settle(self) -> None:
@@ -283,14 +286,14 @@ class Poller(theirs.MultiChannelPoller):
 
 
 class Transport(theirs.Transport):
-    """kombu's, which finds its servers by our URLs."""
+    """kombu's Redis transport, configured by `balsadb://` URLs."""
 
     Channel = Channel
     driver_name = "balsadb"
     can_parse_url = True
 
     def __init__(self, client: Any, **options: Any) -> None:
-        if not client.hostname or "://" in client.hostname:  # otherwise it is a copy of one that was here
+        if not client.hostname or "://" in client.hostname:  # otherwise it is a clone, already parsed
             found, tls = read_url(client.hostname or None)
             client.hostname = found.pop("host")
             client.virtual_host = str(found.pop("db", 0))
@@ -310,12 +313,12 @@ class Transport(theirs.Transport):
 
         def disconnected(connection: Any) -> None:
             forget(connection)
-            loop.on_tick.update(ours)  # up to 5.5 kombu waits for nothing more, since its Celery begins anew
+            loop.on_tick.update(ours)  # up to 5.5, kombu stops polling here and expects a restart
 
         cycle._on_connection_disconnect = disconnected
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
-        """Return the URL as it may be shown."""
+        """Return the URL, with the password masked unless `include_password` is set."""
         client = self.client
         password = client.password if include_password else mask
         login = f"{client.userid or ''}:{password}@" if client.password else ""

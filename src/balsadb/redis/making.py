@@ -1,4 +1,4 @@
-"""How clients and pools are made of what users say, the same for both kinds."""
+"""Construction of clients and pools from user settings, shared by the synchronous and asyncio APIs."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from typing import Any, ClassVar, Self
 from balsadb.errors import UsageError
 from balsadb.redis.settings import read_url, tls_files
 
-Base: Any = object  # for type checkers: it has all that redis-py's classes have
+Base: Any = object  # untyped, because the attributes come from redis-py's classes
 
 
 def refuse_cache(pool: Any) -> None:
-    """Refuse redis-py's cache in the client: it would not hear of a connection that was made again."""
+    """Reject redis-py's client-side cache, which would miss invalidations across a reconnect."""
     if getattr(pool, "cache", None) is not None:
         raise UsageError("balsadb.redis has no cache in the client; leave cache and cache_config out")
 
 
 class Pool(Base):
-    """redis-py's pool with connections that survive their server."""
+    """Mixin that makes a redis-py pool create failover connections."""
 
     kinds: ClassVar[tuple[Any, ...]]
-    """The connections: without TLS, and with it."""
+    """The connection classes: (plaintext, TLS)."""
 
     def __init__(self, *, connection_class: Any = None, **settings: Any) -> None:
         super().__init__(connection_class=self._kind_for(connection_class), **settings)
@@ -28,7 +28,7 @@ class Pool(Base):
 
     @classmethod
     def _kind_for(cls, theirs: Any) -> Any:
-        """Return ours in the place of a connection class of redis-py; a program's own stays."""
+        """Return our counterpart of a redis-py connection class. A user's own class is kept."""
         if theirs is None:
             return cls.kinds[0]
         return next((ours for ours in cls.kinds if issubclass(ours, theirs)), theirs)
@@ -43,13 +43,13 @@ class Pool(Base):
 
 
 class Client(Base):
-    """What both clients do before redis-py's own come to it."""
+    """Mixin that gives a redis-py client a pool of failover connections."""
 
     plain: ClassVar[Any]
-    """redis-py's client."""
+    """The redis-py client class that this one replaces."""
     pool: ClassVar[Any]
     messages: ClassVar[Any]
-    """What subscribes to channels."""
+    """The `PubSub` class."""
 
     def __init__(
         self,
@@ -97,5 +97,5 @@ class Client(Base):
         return client
 
     def pubsub(self, **settings: Any) -> Any:
-        """Return what subscribes to channels."""
+        """Return a `PubSub` object that resubscribes after a failover."""
         return self.messages(self.connection_pool, **settings)

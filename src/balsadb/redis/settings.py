@@ -1,7 +1,7 @@
-"""What users say about servers, as redis-py's connections take it.
+"""Converts URLs and environment variables into redis-py connection settings.
 
-Several servers travel as one text in the setting `host`, `db1:7001,db2:7001`. So they pass through every
-program that only knows a host and a port.
+Several servers are passed as one string in `host`, `db1:7001,db2:7001`, so that they get through any library
+that only knows a host and a port.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ def read_servers(host: str, port: int | str | None) -> tuple[Address, ...]:
 
 
 def read_url(url: str | None = None) -> tuple[dict[str, Any], bool]:
-    """Return the settings that a URL makes, and whether they are for TLS.
+    """Return the connection settings for a URL, and whether it requires TLS.
 
-    A URL without servers means those that a Clerk finds without any: in BALSADB_SERVERS, or on this machine.
+    A URL without hosts uses the Clerk's defaults: BALSADB_SERVERS, or else the local demo ports.
     """
     start, _, query = (url or "").partition("?")
     scheme, mark, rest = start.partition("://")
@@ -56,7 +56,7 @@ def read_url(url: str | None = None) -> tuple[dict[str, Any], bool]:
         "username": target.username,
         "password": target.password,
     }
-    # The options are those of redis-py's own URLs, and are read by it.
+    # Query options are redis-py's, so let redis-py parse them.
     options = {name: value for name, value in parse_url(f"redis://_?{query}").items() if name != "host"}
     files = tls_files()
     given = {name: value for name, value in found.items() if value is not None}
@@ -64,7 +64,7 @@ def read_url(url: str | None = None) -> tuple[dict[str, Any], bool]:
 
 
 def tls_files() -> dict[str, str] | None:
-    """Return what BALSADB_TLS_CA and its like say; None when they don't ask for TLS."""
+    """Return redis-py's TLS settings from the BALSADB_TLS_* variables, or None if they are unset."""
     tls = from_environment()
     if tls is None:
         return None
