@@ -112,6 +112,6 @@ def __getattr__(name: str) -> Any:
 def __dir__() -> list[str]:
     from importlib.util import find_spec
 
-    # So that completion shows what was not loaded yet; the Clerk can be installed without the server.
+    # Let completion list names that aren't loaded yet, but only installed ones: the server is optional.
     there = [name for name, home in _HOMES.items() if find_spec(home.rpartition(".")[0])]
     return sorted({*globals(), *there})

@@ -1,25 +1,25 @@
-"""Every exception that BalsaDB raises, in one tree sorted by what has to be done.
+"""Every exception that BalsaDB raises, in one hierarchy ordered by how to handle them.
 
     BalsaError
-    ├── InvariantError        our bug: the node stops with the sentence, never continues
+    ├── InvariantError        our bug: the node stops with the error message, never continues
     ├── ProtocolError         the peer's or client's bug: close that connection alone
     ├── LocalFault            this machine or its disk: the node stops; the message names the remedy
     │   ├── StorageError      a file operation failed; nothing is acknowledged after it
     │   ├── DataError         data on disk can't be trusted: file, offset, remedy
     │   ├── UnknownFormat     a newer version has written to the log
     │   └── EntriesLost       the disk has lost what this node had acknowledged
-    ├── UsageError            the operator's or caller's input: a sentence, exit status 2
+    ├── UsageError            the operator's or caller's input: an error message, exit status 2
     └── ClientError           what a Clerk raises to its caller
         ├── NotApplied        certainly did not happen; safe to do again
         │   └── NoServer      no server could be reached at all
         ├── OutcomeUnknown    may have happened; doing it again may do it twice
-        │   └── SessionExpired  the session that would have told the outcome is no more
-        ├── LeaseLost         a lock, a job or the like is no longer ours
-        ├── ReplyLost         happened exactly once, but what it answered is no longer known
+        │   └── SessionExpired  the session that could have told the outcome has expired
+        ├── LeaseLost         the lease on a lock or a job has expired
+        ├── ReplyLost         happened exactly once, but its reply is no longer stored
         └── CommandError      the database refused the command deterministically; nothing changed
-            └── AuthenticationError  the servers want a name and password, or others
+            └── AuthenticationError  the credentials are missing or wrong
 
-Names never shadow Python's builtins. Data travels as attributes, not inside message texts.
+Names never shadow Python's builtins. Data is carried in attributes, not in message strings.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ class BalsaError(Exception):
 
 
 class InvariantError(BalsaError):
-    """A fact that must always hold does not. Only a bug of ours can cause it; the node stops."""
+    """An invariant is violated, which means a bug in BalsaDB. The node stops."""
 
 
 class ProtocolError(BalsaError):
-    """The other side of a connection sent what it must not. The connection is closed."""
+    """The other end of a connection violated the protocol. The connection is closed."""
 
 
 class LocalFault(BalsaError):
-    """This machine can't go on as a member. The process stops and the message says what to do."""
+    """A local problem keeps this node from running. It stops, and the message says what to do."""
 
 
 class StorageError(LocalFault):
@@ -46,10 +46,10 @@ class StorageError(LocalFault):
 
 
 class DataError(LocalFault):
-    """What lies on disk can't be trusted.
+    """Data on disk is corrupt or can't be trusted.
 
-    `path` names the file, `offset` the first byte in doubt (None when the whole file is meant),
-    `remedy` is one sentence that tells the operator what to do.
+    `path` names the file, and `offset` the first suspect byte (None for the whole file). `remedy` tells the
+    operator what to do.
     """
 
     def __init__(self, path: str, offset: int | None, problem: str, remedy: str) -> None:
@@ -88,15 +88,15 @@ class EntriesLost(LocalFault):
 
 
 class UsageError(BalsaError):
-    """A flag, address or argument is wrong. Shown as a sentence; the exit status is 2."""
+    """A flag, address or argument is invalid. The CLI prints the message and exits with status 2."""
 
 
 class ClientError(BalsaError):
-    """Base of what a Clerk raises."""
+    """Base of the exceptions that a Clerk raises."""
 
 
 class NotApplied(ClientError):
-    """The operation certainly did not happen and may be repeated."""
+    """The operation certainly did not take effect, and is safe to retry."""
 
 
 class NoServer(NotApplied):
@@ -104,24 +104,26 @@ class NoServer(NotApplied):
 
 
 class OutcomeUnknown(ClientError):
-    """The operation was sent and no answer came: it may have happened."""
+    """The operation was sent and no reply came. It may have taken effect, so a retry may repeat it."""
 
 
 class SessionExpired(OutcomeUnknown):
-    """The session ended before the outcome could be learned: the operation may have happened, once, and will
-    not happen any more."""
+    """The session expired before the outcome was known.
+
+    The operation may have taken effect, once, and can't take effect from now on.
+    """
 
 
 class ReplyLost(ClientError):
-    """The operation happened exactly once; its reply was too large to be kept for a repeated question."""
+    """The operation took effect exactly once, but its reply was too large to be stored for a retry."""
 
 
 class LeaseLost(ClientError):
-    """What was held for a time, as a lock or a job, is no longer ours: others may hold it."""
+    """The lease on a lock, a job or a similar resource has expired, and another client may hold it."""
 
 
 class CommandError(ClientError):
-    """The database refused the command. `code` is the first word of the reply, such as WRONGTYPE."""
+    """The server replied with an error. `code` is the first word of the reply, such as WRONGTYPE."""
 
     def __init__(self, message: str) -> None:
         self.code = message.split(" ", 1)[0]
@@ -129,5 +131,8 @@ class CommandError(ClientError):
 
 
 class AuthenticationError(CommandError):
-    """The servers did not let the client in, so nothing was done. `code` is NOAUTH where it gave no password,
-    WRONGPASS where name or password are wrong, and ERR where the servers have no password."""
+    """Authentication failed, so nothing was done.
+
+    `code` is NOAUTH if no password was given, WRONGPASS if the user name or password is wrong, and ERR if the
+    servers have no password.
+    """

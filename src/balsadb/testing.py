@@ -5,10 +5,9 @@
         cluster.kill(cluster.wait_leader())
         assert clerk.get("k") == b"v"
 
-Every node is a `balsadb serve --config` with its own ports, directory and log file, so that signals, lost
-power and full disks can be tried on it. The processes never outlive the one that made them: each holds the
-reading end of a pipe whose writing end only its parent has, and leaves when that closes, which the kernel
-does even when the parent is killed with SIGKILL.
+Every node is a `balsadb serve --config` process with its own ports, directory and log file, so it can be
+killed, paused or given a full disk. The nodes never outlive their parent: each exits when a pipe from the
+parent closes, which the kernel does even if the parent is killed with SIGKILL.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
     from balsadb.client.tls import TlsSetting
 
 EXIT_WITH_STDIN = "BALSADB_EXIT_WITH_STDIN"
-"""Variable that makes `balsadb serve` leave when its standard input ends."""
+"""Environment variable that makes `balsadb serve` exit when its standard input closes."""
 
 PEER_PORT_OFFSET = 1000
 HTTP_PORT_OFFSET = 2000
@@ -45,20 +44,22 @@ HTTP_PORT_OFFSET = 2000
 
 NODES_MAX = 64
 FREE_PORTS = range(10_000, 32_000)
-"""Free ports are drawn from here: below the range from which kernels take the ports of outgoing connections,
-which would otherwise now and then occupy the port of a node that is down for a moment."""
+"""The range in which free ports are picked.
+
+It is below the ephemeral range, so that no outgoing connection takes the port of a node that is briefly down.
+"""
 
 PORT_SHARES = 16
-"""Parts into which they are divided for tests that run in parallel."""
+"""Number of disjoint shares of `FREE_PORTS`, for tests that run in parallel."""
 
 LOG_TAIL_BYTES = 4000
 POLL_SECONDS = 0.02
 ASK_SECONDS = 0.5
-"""How long one node may take to answer a question about its state."""
+"""Timeout for a status query to one node."""
 
 
 class ClusterError(BalsaError):
-    """A node of a local cluster did not do what it was asked. The message ends with the tail of its log."""
+    """A node of a local cluster failed. The message ends with the tail of its log."""
 
 
 @dataclass(eq=False)
@@ -77,7 +78,7 @@ class LocalNode:
 
     @property
     def running(self) -> bool:
-        """True while the process lives; a paused one does."""
+        """True while the process is alive, even if it is paused."""
         return self.process is not None and self.process.poll() is None
 
     @property
@@ -87,7 +88,7 @@ class LocalNode:
 
     @property
     def exit_text(self) -> str:
-        """How the last process ended, as words for a sentence."""
+        """How the last process ended, as a phrase for error messages."""
         status = self.process.poll() if self.process else None
         if status is None:
             return "running" if self.process else "not started"
@@ -109,16 +110,18 @@ class LocalNode:
 class LocalCluster:
     """Servers on this machine, each a process of its own.
 
-    `directory` holds data, configurations and logs, and is used again when it already holds a cluster;
-    without it a temporary one is made, and removed by `close`. `base_port` is the first client port; without
-    it free ports are taken. `settings` go into every node's configuration file (`{"heartbeat-ms": 20}`).
-    `dial[a][b]` makes node `a` reach node `b` at another address, such as a proxy that cuts links, and
-    `advertise[a]` is where clients are told to reach node `a`; both may be filled in until the node starts.
-    With a `password` clients need it, `Clerk(cluster.servers, password=...)`; it is kept in a file of the
-    directory that only its owner can read, `password_file`.
+    `directory` holds the data, configuration files and logs; an existing cluster in it is reused. By default
+    it is a temporary directory, which `close` removes. `base_port` is the first client port; by default free
+    ports are picked.
 
-    `node_settings[a]` are settings of node `a` alone, and `tls` is how its client ports are spoken to (as
-    for a Clerk) by this object itself, when the settings say that they speak TLS.
+    `settings` go into every node's configuration file (`{"heartbeat-ms": 20}`), and `node_settings[a]` only
+    into that of node `a`. `dial[a][b]` makes node `a` reach node `b` at another address, such as a proxy that
+    cuts links. `advertise[a]` is the address that clients are given for node `a`. Both may be filled in until
+    the node starts.
+
+    With `password`, clients must authenticate: `Clerk(cluster.servers, password=...)`. It is stored in
+    `password_file`, which only its owner can read. If the settings turn on TLS for the client ports, `tls`
+    (as for a Clerk) tells this object how to connect to them.
     """
 
     def __init__(
@@ -143,7 +146,7 @@ class LocalCluster:
         self._password = password
         self.dial = {a: dict((dial or {}).get(a, {})) for a in range(1, nodes + 1)}
         self._joined: dict[int, str] = {}
-        """Client addresses through which nodes join that were not there at first."""
+        """For each node added by `join`, the client address that it joins through."""
         self.advertise = dict(advertise or {})
         self.tls = tls
         self.node_settings = {node: dict(table) for node, table in (node_settings or {}).items()}
@@ -174,10 +177,9 @@ class LocalCluster:
         return [node for node in self.nodes.values() if node.running and not node.paused]
 
     def leader(self) -> int | None:
-        """Return the node that says it leads; of several, that with the greatest term. None: there is
-        none."""
+        """Return the id of the node that claims leadership in the highest term, or None."""
         claims = []
-        # Also those that are not our children: a user may have started one again by hand.
+        # Also ask nodes without a child process: a user may have restarted one by hand.
         for node in self.nodes.values():
             facts = {} if node.paused else _raft_facts(node.client_address, self._password, self.tls)
             if facts.get("raft_role") == "leader":
@@ -187,7 +189,7 @@ class LocalCluster:
     # -- processes ----------------------------------------------------------------------------------------
 
     def start(self, node_id: int | None = None) -> None:
-        """Start one node, or all that do not run. Returns at once; see `wait_ready`."""
+        """Start one node, or all that are not running. Returns at once; see `wait_ready`."""
         chosen = [n for n in self._chosen(node_id) if not n.running]
         for node in chosen:
             for address in (node.client_address, node.peer_address, node.http_address):
@@ -202,7 +204,7 @@ class LocalCluster:
     def join(self, node_id: int, through: int | None = None) -> LocalNode:
         """Start a new node that joins the cluster through a running one. Returns at once; see `wait_ready`.
 
-        It asks to be added. A later start needs no other node for that.
+        The node asks to be added as a member. Later restarts don't depend on the `through` node.
         """
         if node_id in self.nodes:
             raise UsageError(f"there is a node {node_id} already")
@@ -215,12 +217,12 @@ class LocalCluster:
         return node
 
     def forget(self, node_id: int) -> None:
-        """Kill what is left of a node that was removed from the cluster, and count it no more."""
+        """Kill a node that was removed from the cluster, and drop it from `nodes`."""
         self.kill(node_id)
         del self.nodes[node_id]
 
     def stop(self, node_id: int | None = None, timeout: float = 15.0) -> None:
-        """End one node, or all, as an operator would (SIGTERM), and wait until it has left."""
+        """Stop one node, or all, gracefully with SIGTERM, and wait for them to exit."""
         chosen = [n for n in self._chosen(node_id) if n.running]
         for node in chosen:
             self._signal(node, signal.SIGTERM)
@@ -247,12 +249,12 @@ class LocalCluster:
             self._forget_process(node)
 
     def pause(self, node_id: int) -> None:
-        """Stop a process in its tracks (SIGSTOP): its connections stay open and silent."""
+        """Freeze a node with SIGSTOP. Its connections stay open but silent."""
         self._signal(self.nodes[node_id], signal.SIGSTOP)
         self.nodes[node_id].paused = True
 
     def resume(self, node_id: int) -> None:
-        """Let a paused process go on (SIGCONT)."""
+        """Resume a paused node with SIGCONT."""
         self._signal(self.nodes[node_id], signal.SIGCONT)
         self.nodes[node_id].paused = False
 
@@ -264,7 +266,7 @@ class LocalCluster:
     # -- waiting ------------------------------------------------------------------------------------------
 
     def wait_ready(self, timeout: float = 60.0) -> None:
-        """Wait until every node that was started serves clients. A machine with much to do takes its time."""
+        """Wait until every started node serves clients. The default timeout allows for a busy machine."""
         waiting = [node for node in self.nodes.values() if node.process and not node.paused]
 
         def ready() -> bool:
@@ -279,7 +281,7 @@ class LocalCluster:
             raise self._error(waiting[0], f"is not ready after {timeout:g} s")
 
     def wait_leader(self, timeout: float = 30.0, other_than: int | None = None) -> int:
-        """Wait until a node leads (another one than `other_than`) and return its id."""
+        """Wait until a node, other than `other_than`, is the leader, and return its id."""
         found: list[int] = []
 
         def led() -> bool:
@@ -296,9 +298,9 @@ class LocalCluster:
     # -- the whole ----------------------------------------------------------------------------------------
 
     def close(self) -> None:
-        """Kill what still runs and remove the directory if it is temporary. May be called twice.
+        """Kill all nodes, and remove the directory if it is temporary. Safe to call twice.
 
-        In a process that was forked from the one that made the cluster it does nothing.
+        Does nothing in a forked child of the process that created the cluster.
         """
         if os.getpid() != self._process:
             return
@@ -338,7 +340,7 @@ class LocalCluster:
         )
 
     def _ports_of_directory(self, nodes: int, base_port: int | None) -> list[tuple[int, int, int]] | None:
-        """Take the ports of the cluster that the directory holds; members are known by their addresses."""
+        """Return the ports of the cluster in the directory, if any; its members' addresses are fixed."""
         files = sorted(self.directory.glob("node-*.toml"), key=lambda p: (len(p.name), p.name))
         if not files:
             return None
@@ -381,7 +383,7 @@ class LocalCluster:
             table["join"] = self._joined[node.id]
         else:
             table["cluster"] = self._cluster_text
-        # A JSON number, text or list of texts is also one in TOML.
+        # A JSON number, string or list of strings is also valid TOML.
         lines = [f"{key} = {json.dumps(value)}\n" for key, value in table.items()]
         node.config_path.write_text("".join(lines))
 
@@ -397,7 +399,7 @@ class LocalCluster:
                 stdout=log,
                 stderr=log,
                 env=environment,
-                # Ctrl-C in a terminal goes to the whole foreground group; the parent alone decides.
+                # Keep the terminal's Ctrl-C away from the nodes; the parent decides when they stop.
                 process_group=0,
             )
         node.paused = False
@@ -417,7 +419,7 @@ class LocalCluster:
 
 def _choose_ports(nodes: int, base_port: int | None, host: str) -> list[tuple[int, int, int]]:
     if base_port is None:
-        # The system's own random source: tests that seed the global one must not draw the same ports.
+        # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
         ports = _own_ports(os.environ.get("PYTEST_XDIST_WORKER", ""))
         drawn = iter(random.SystemRandom().sample(ports, len(ports)))
         free = (port for port in drawn if is_free(host, port))
@@ -428,9 +430,9 @@ def _choose_ports(nodes: int, base_port: int | None, host: str) -> list[tuple[in
 
 
 def _own_ports(worker: str) -> range:
-    """Return the ports to draw from: each worker of pytest-xdist has its own.
+    """Return the ports to pick from. Each pytest-xdist worker has its own share.
 
-    Else one would now and then take the port of another one's node that is down for a moment.
+    Otherwise a worker could take the port of another worker's node while that is briefly down.
     """
     number = worker.removeprefix("gw")
     return FREE_PORTS[int(number) % PORT_SHARES :: PORT_SHARES] if number.isdigit() else FREE_PORTS
