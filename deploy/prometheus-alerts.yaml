@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Turns of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
-          description: "The process has too little of a processor, or clients send commands that look at very many keys."
+          description: "The process has too little CPU, or clients send commands that read very many keys."
 
       - alert: BalsadbFollowerBehind
         expr: balsadb_member_lag_entries > 20000
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.member }} is {{ $value }} entries behind its leader"
-          description: "It catches up by itself when its disk, its processor and the network allow."
+          description: "It catches up automatically when its disk, its CPU and the network allow."
 
       - alert: BalsadbApplyBehind
         expr: balsadb_apply_lag_entries > 20000
@@ -190,7 +190,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The log of {{ $labels.instance }} takes {{ $value | humanize1024 }}B"
-          description: "It is shortened when the state is durable and followers have it. A state may be on its way to a slow follower; else see whether checkpoints are written."
+          description: "It is shortened when the state is durable and followers have it. A snapshot may be on its way to a slow follower; else see whether checkpoints are written."
 
       - alert: BalsadbChangeStuck
         expr: max by (job) (balsadb_change_in_progress) == 1

@@ -252,7 +252,7 @@ def test_clocks_that_disagree_but_not_when_the_answer_was_slow():
         ),
         (
             [well(1, learners=[4], promote=[4], voters=(1, 2, 3)), *(well(n) for n in (2, 3, 4))],
-            "a change of the members is under way",
+            "a membership change is in progress",
         ),
     ],
 )

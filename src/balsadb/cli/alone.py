@@ -1,4 +1,4 @@
-"""What a server is not told: one durable node on this machine by itself, and others there that join it."""
+"""Default settings for `balsadb serve`: a single local node, and further local nodes that join it."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from balsadb.util.address import is_loopback, parse_address
 
 HOST: Final = "127.0.0.1"
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
-"""As those of the first node of `balsadb demo`: where a Clerk and `balsadb backup` look by themselves."""
+"""The ports of the first node of `balsadb demo`, which a Clerk and `balsadb backup` use by default."""
 PORTS_TRIED: Final = 100
-"""Another program may have the last two; the next ones do as well."""
+"""Number of consecutive ports to try when the default peer or HTTP port is taken."""
 ASK_SECONDS: Final = 5.0
-"""How long the cluster that a node joins may take to say which ids it knows."""
+"""Timeout for asking the cluster which node ids it knows."""
 START_SECONDS: Final = 10.0
-"""How long the server that it asks may take to listen: they may have been started together."""
+"""How long to wait for the `--join` server to listen, since both may have been started together."""
 PAUSE_SECONDS: Final = 0.1
 
 OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen")
-"""One of these flags means a node of a cluster, so a slip must not start a database of one node."""
+"""Any of these flags means a cluster node, so that a mistake can't start a single-node database."""
 
 
 def complete(settings: Mapping[str, object]) -> dict[str, object]:
-    """Return the settings, by field name, with all that a node needs which is told little of a cluster."""
+    """Return the settings by field name, with defaults for a single node or a local joining node."""
     given = {name: value for name, value in settings.items() if value is not None}
     if told := given.keys() & set(OF_A_CLUSTER):
         if told == {"join"} and is_loopback([parse_address(str(given["join"]), "--join")]):
@@ -45,7 +45,7 @@ def complete(settings: Mapping[str, object]) -> dict[str, object]:
 
 
 def state_directory() -> str:
-    """Return where this system expects the data of a service. Raises UsageError when it does not say."""
+    """Return the system's directory for service data. Raises UsageError if there is none."""
     if by_systemd := os.environ.get("STATE_DIRECTORY"):
         return by_systemd.split(":")[0]
     if os.geteuid() == 0:
@@ -59,16 +59,16 @@ def state_directory() -> str:
 
 
 def _beside(given: Mapping[str, object]) -> dict[str, object]:
-    """Complete the settings of a node that joins others on this machine: its id says which ports it has."""
+    """Complete the settings of a node that joins a local cluster; its ports are derived from its id."""
     if "data_dir" not in given:
         raise UsageError("--data-dir is missing; each node has a directory of its own: write --data-dir DIR")
     meta = _identity(str(given["data_dir"]))
-    # A first start that failed may have had an id that another node got meanwhile.
+    # After a failed first start, the id in `META` may since have gone to another node.
     if meta is None or meta.unknown:
         node = _next_id(given)
     else:
         node = meta.node_id
-        claim(HOST, _ports(node).values())  # it may not be a member yet; if they are taken, its start says so
+        claim(HOST, _ports(node).values())  # it may not be a member yet; startup reports ports that are taken
     return {"id": node, **{name: f"{HOST}:{port}" for name, port in _ports(node).items()}, **given}
 
 
@@ -78,11 +78,11 @@ def _ports(node: int) -> dict[str, int]:
 
 
 def _next_id(given: Mapping[str, object]) -> int:
-    """Return an id that the cluster has never had. To claim its ports is to claim the id."""
+    """Return an id that the cluster has never used. Claiming an id's ports reserves the id."""
     first = max(_known_ids(given), default=0) + 1
     ids = range(first, first + PORTS_TRIED)
     for node in ids:
-        # Asked again: the node that had the claim before may have joined and stopped since.
+        # Ask again: the previous holder of the claim may have joined and stopped meanwhile.
         if claim(HOST, _ports(node).values()) and node not in _known_ids(given):
             return node
     raise UsageError(
@@ -92,7 +92,7 @@ def _next_id(given: Mapping[str, object]) -> int:
 
 def _known_ids(given: Mapping[str, object]) -> set[int]:
     """Ask the cluster for the ids that its members have or had."""
-    # Here and not above: a node that joins nothing asks nothing.
+    # Imported here, because only a joining node needs them.
     from balsadb.client.ask import ask, pairs
     from balsadb.client.credentials import make_credentials
     from balsadb.util.password_file import read_password_file
@@ -115,7 +115,7 @@ def _known_ids(given: Mapping[str, object]) -> set[int]:
 
 
 def _began_as(directory: str) -> dict[int, str]:
-    """Return the cluster that a lone node began as; its port may not have been the usual one."""
+    """Return the initial `--cluster` of a single node, whose peer port may not be the default."""
     meta = _identity(directory)
     if meta is not None and meta.joined:
         raise UsageError(
@@ -127,7 +127,7 @@ def _began_as(directory: str) -> dict[int, str]:
 
 
 def _identity(directory: str) -> Meta | None:
-    """Return whose a data directory is; None when it is new, or when its start has to say what is wrong."""
+    """Return a data directory's `META`; None if it is missing or invalid, which startup reports."""
     path = f"{directory}/META"
     with contextlib.suppress(OSError, DataError), open(path, "rb") as file:
         return decode_meta(path, file.read(META_BYTES_MAX))

@@ -1,7 +1,7 @@
-"""Ports that a starting server has chosen for itself and does not listen on yet.
+"""Reserves the ports that a starting server has chosen but does not listen on yet.
 
-Servers that start together see the same free ports. A claim is a UDP socket with the number of the TCP port:
-the kernel gives it to one process alone and takes it back however that ends, and it is in no server's way.
+Servers that start together see the same free ports. A claim is a UDP socket bound to the number of the TCP
+port: it is exclusive, the kernel releases it however the process exits, and it does not block the TCP port.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from balsadb.testing import is_free
 
 
 def claim(host: str, ports: Iterable[int]) -> bool:
-    """Take all of these ports until this process ends, or none: when one is in use or claimed already."""
+    """Claim all of the ports until this process exits, or none if one is in use or already claimed."""
     with contextlib.ExitStack() as claims:
         for port in ports:
             marker = claims.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))

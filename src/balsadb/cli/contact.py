@@ -1,7 +1,8 @@
-"""How a command reaches the servers: their addresses, and its log-in.
+"""How a command reaches the servers: their addresses and its credentials.
 
-A command has one parameter `contact`, and `with_contact` makes the flags of it that all such commands share.
-A password is never an argument, which every user of the machine could read: it comes from a file or variable.
+A command has one parameter `contact`, and `with_contact` expands it into the flags that all such commands
+share. A password is never an argument, which every user of the machine could read: it comes from a file or
+variable.
 """
 
 from __future__ import annotations
@@ -50,11 +51,11 @@ TLS_SECONDS: Final = 2.0
 
 
 class MissingFlags(NoServer):
-    """A server hangs up, and would not if the command had the flags that the sentence names."""
+    """A server closed the connection because TLS flags are missing; the message names them."""
 
 
 def _missing_flags(address: Address, seconds: float) -> str:
-    """Say what a server seems to want that has hung up without a word; nothing when that is not known."""
+    """Guess which TLS flags a server wants that closed the connection silently; empty if unknown."""
     tls = from_environment()
     if tls is None:
         from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
@@ -67,13 +68,13 @@ def _missing_flags(address: Address, seconds: float) -> str:
 
 
 def reason(error: BaseException | str) -> str:
-    """Return what stands in the brackets of "no server answers at ... (reason)", or all but the address."""
+    """Extract the reason from "no server answers at ... (reason)", or else strip the address."""
     return re.sub(r"^\S+:\d+ ", "", str(error)).rpartition("(")[2].removesuffix(")")
 
 
 @dataclass(frozen=True)
 class Contact:
-    """The servers of a command, and its log-in."""
+    """The server addresses and credentials of a command."""
 
     servers: str | None = None
     """As given by the flag or variable; None: those of `balsadb demo`."""
@@ -86,8 +87,7 @@ class Contact:
 
     @property
     def is_default(self) -> bool:
-        """True when the addresses are the default ones, so that there may be fewer servers than are looked
-        for."""
+        """True if the default addresses are used, not all of which need to have a server."""
         return self.servers is None and not os.environ.get(SERVERS_VARIABLE)
 
     def ask(self, address: Address, command: Sequence[Word], seconds: float) -> Any:
@@ -101,7 +101,7 @@ class Contact:
             raise
 
     def no_server(self, errors: Iterable[BaseException]) -> ClientError:
-        """Return what to raise when each server could not be asked for one of these reasons."""
+        """Return the exception for the case that every server failed, with one of `errors` each."""
         failures = list(errors)
         if missing := next((error for error in failures if isinstance(error, MissingFlags)), None):
             return missing
@@ -113,7 +113,7 @@ class Contact:
 
 
 def find_credentials(user: str | None, password_file: str | None) -> Credentials | None:
-    """Return the log-in; None for none. Raises UsageError."""
+    """Return the credentials, or None without a password. Raises UsageError."""
     password: bytes | None = None
     if password_file is not None:
         password = read_password_file(password_file)

@@ -20,7 +20,7 @@ from balsadb.errors import NotApplied, OutcomeUnknown
 
 T = TypeVar("T")
 
-# For one call it is not worth to look for other servers, and a person should not wait when none listens.
+# Discovery is not worthwhile for one call, and a user should not wait when no server listens.
 ONE_CALL = ClerkOptions(prefer_leader=False, discover=False, fail_fast=True)
 
 

@@ -1,7 +1,7 @@
-"""What is wrong with a cluster, judged from what its servers say of themselves. No I/O.
+"""Diagnoses a cluster from the status that its servers report. No I/O.
 
-Each rule looks for one thing and returns a sentence that says what is wrong, and one that says what to do.
-The facts have the names of RAFT STATUS and RAFT MEMBERS; what a server does not tell is not judged.
+Each rule checks one thing and yields the problem and its remedy. Facts are named as in RAFT STATUS and RAFT
+MEMBERS; a fact that a server does not report is not checked.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from balsadb.errors import BalsaError
 SYNC_SLOW_US: Final = 50_000
 """A sync that takes longer slows all writes."""
 SYNC_UNFIT_US: Final = 250_000
-"""A node with such a disk hands leadership over (`slow_write_ms`)."""
+"""A leader whose syncs take this long transfers leadership (`slow_write_ms`)."""
 TURN_SLOW_US: Final = 100_000
 LAG_MAX: Final = 20_000
-"""Entries."""
+"""Maximum replication lag, in entries."""
 SILENT_MS_MAX: Final = 3_000
 CLOCKS_MS_MAX: Final = 1_000
 LEADER_CHANGES_MAX: Final = 4
-"""In ten minutes."""
+"""Maximum number of leader changes in ten minutes."""
 DISK_FREE_MIN: Final = 0.05
 DISK_FREE_BYTES_MIN: Final = 512 * 1024 * 1024
 LOG_BYTES_MAX: Final = 1 << 30
@@ -45,7 +45,7 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True)
 class Finding:
-    """One thing that is the matter."""
+    """One problem and its remedy."""
 
     severity: Severity
     problem: str
@@ -62,13 +62,13 @@ class Answer:
     facts: Mapping[str, Any] | None = None
     members: Sequence[Mapping[str, Any]] = ()
     error: str = ""
-    """In brackets of a sentence, such as `connection refused`."""
+    """Short reason for the failure, such as `connection refused`."""
     failure: BalsaError | None = None
-    """The whole of it."""
+    """The exception behind `error`."""
     clock_ms: float | None = None
-    """Its clock minus ours."""
+    """The server's clock minus ours."""
     clock_doubt_ms: float = 0.0
-    """How far that may be off, because the answer took time."""
+    """Uncertainty of `clock_ms`: half the round-trip time."""
 
 
 @dataclass
@@ -79,8 +79,7 @@ class Cluster:
     nodes: dict[int, Answer] = field(default_factory=dict)
     """Those that answered, by id."""
     best: Answer | None = None
-    """The leader of the newest term, or else the node with most of the log: its view of the members
-    counts."""
+    """The leader of the newest term, or else the most up-to-date node; its view of the members is used."""
 
     def __post_init__(self) -> None:
         there = [answer for answer in self.answers if answer.facts is not None]
@@ -94,7 +93,7 @@ class Cluster:
 
     @property
     def voters(self) -> set[int]:
-        """The voters, in both halves of a change."""
+        """The voters of both halves of a joint configuration."""
         return {*self.facts.get("voters", ()), *self.facts.get("outgoing_voters", ())}
 
     @property
@@ -141,7 +140,7 @@ def _knowledge(answer: Answer) -> tuple[bool, int, int]:
 
 
 def diagnose(answers: Sequence[Answer]) -> list[Finding]:
-    """Return what is the matter, the worst first."""
+    """Return all findings, the most severe first."""
     cluster = Cluster(answers)
     if not cluster.nodes:
         return [_no_server_answers(answers)]
@@ -230,7 +229,7 @@ def _absent(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _revive(error: str) -> str:
-    if error == "connection refused":  # its machine is there, its process is not
+    if error == "connection refused":  # the machine is up, but the process is not
         return "Start it again; its log says why it stopped. If it is lost for good: balsadb member replace."
     return "Its process hangs, or its machine or the network is gone. If it is lost: balsadb member replace."
 
@@ -262,7 +261,7 @@ def _unready(cluster: Cluster) -> Iterator[Finding]:
             yield Finding(
                 Severity.WARNING,
                 f"node {node} runs and can't serve: {reason}",
-                "It goes on by itself when it can; a node that was removed can be stopped for good.",
+                "It resumes automatically when it can; a node that was removed can be stopped for good.",
             )
 
 
@@ -412,7 +411,7 @@ def _disks(cluster: Cluster) -> Iterator[Finding]:
             yield Finding(
                 Severity.WARNING,
                 f"node {node}'s log takes {_bytes(facts['log_bytes'])}",
-                "It gets shorter when the state is on disk and no follower is being sent it; "
+                "It is compacted after a checkpoint, unless a follower is being sent a snapshot; "
                 "balsadb_cuts_waiting and balsadb_transfer_* of /metrics say what it waits for.",
             )
 
@@ -454,7 +453,7 @@ def _turns(cluster: Cluster) -> Iterator[Finding]:
             yield Finding(
                 Severity.WARNING,
                 f"node {node} is held up: turns of its loop take {facts['turn_p99_us'] / 1000:.0f} ms",
-                "It has too little of a processor, or clients send commands that look at very many keys.",
+                "It has too little CPU, or clients send commands that read very many keys.",
             )
 
 
@@ -466,7 +465,7 @@ def _lags(cluster: Cluster) -> Iterator[Finding]:
             yield Finding(
                 Severity.WARNING,
                 f"node {node} is {lag:,} entries behind",
-                "It catches up by itself if its disk, its processor and the network allow.",
+                "It catches up automatically if its disk, its CPU and the network allow.",
             )
 
 
@@ -521,7 +520,7 @@ def _shape(cluster: Cluster) -> Iterator[Finding]:
     facts, voters = cluster.facts, len(cluster.voters)
     if facts.get("outgoing_voters") or facts.get("promote"):
         yield Finding(
-            Severity.NOTE, "a change of the members is under way", "balsadb member list says how far it is."
+            Severity.NOTE, "a membership change is in progress", "balsadb member list says how far it is."
         )
     elif voters == 1:
         yield Finding(

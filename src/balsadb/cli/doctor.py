@@ -1,4 +1,4 @@
-"""doctor: ask every server, and say in sentences what is wrong and what to do."""
+"""doctor: query every server, and print each problem with its remedy."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _COLOURS = {Severity.NOTE: "2", Severity.WARNING: "33", Severity.BROKEN: "31"}
 
 
 def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
-    """Print what is the matter; return the exit status."""
+    """Print the findings, and return the exit status."""
     answers = survey(contact, seconds)
     for answer in answers:
         if isinstance(answer.failure, AuthenticationError | MissingFlags):
-            raise answer.failure  # something is missing here, and not there
+            raise answer.failure  # the problem is with this command's flags, not with the cluster
     findings = diagnose(answers)
     worst = max((finding.severity for finding in findings), default=Severity.NOTE)
     if as_json:

@@ -1,4 +1,4 @@
-"""How a command ends when it fails: a sentence on standard error, and a status."""
+"""How a command fails: with a message on standard error and an exit status."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from balsadb.errors import AuthenticationError, BalsaError, UsageError
 FAILED = 1
 WRONG_USAGE = 2
 NO_ANSWER = 3
-"""Of a command for which FAILED is an answer, such as "there is no such key", when it got none."""
+"""Exit status for "no reply", in commands where FAILED is a result, such as "no such key"."""
 INTERRUPTED = 130
 """What shells use for a command that Ctrl-C ended."""
 
 TRACEBACK = "BALSADB_TRACEBACK"
-"""Variable that shows where an unexpected error came from."""
+"""Environment variable that enables tracebacks of unexpected errors."""
 
 _REMEDIES = {
     "NOAUTH": "; give the password with --password-file FILE or BALSADB_PASSWORD",
     "WRONGPASS": "; look at --user and --password-file, or BALSADB_USER and BALSADB_PASSWORD",
     "ERR": "; these servers have no password, so leave it out",
 }
-"""What to do when the servers do not let a command in, by the first word of what they say."""
+"""Advice for authentication errors, by error code."""
 
 
 @contextmanager
 def sentences(failed: int = FAILED) -> Iterator[None]:
-    """Turn whatever goes wrong inside into a sentence and an exit status; never a traceback."""
+    """Turn any exception into an error message and an exit status, without a traceback."""
     try:
         if not __debug__:
             raise UsageError("BalsaDB does not run under python -O: its assertions are part of its safety")
@@ -62,10 +62,10 @@ def sentences(failed: int = FAILED) -> Iterator[None]:
 
 def _leave(sentence: str, status: int) -> None:
     try:
-        # Foreign text in it must not look like a line of ours.
+        # Indent continuation lines, so that untrusted text can't pass for a message of ours.
         say("balsadb: " + sentence.replace("\n", "\n  "), error=True)
         sys.stderr.flush()
-    except OSError:  # the status says it, too, if Python does not try again at exit and end with its own
+    except OSError:  # keep our exit status: Python would retry the flush at exit and use its own
         with suppress(OSError):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
     raise SystemExit(status) from None

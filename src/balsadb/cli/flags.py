@@ -47,7 +47,7 @@ _TLS_FLAGS = {
 def talks(command: Callable[..., None]) -> Callable[..., None]:
     """Give a command that talks to servers the flags for TLS.
 
-    What they say goes into their variables, where everything that makes a connection looks anyway.
+    The flags are stored in their environment variables, which all code that opens connections reads.
     """
 
     @functools.wraps(command)

@@ -1,12 +1,12 @@
-"""How long things took: many durations in little memory, with percentiles that are right to half a percent.
+"""A compact latency histogram, with percentiles accurate to half a percent.
 
 The buckets are those of an HDR histogram: up to 255 ns every nanosecond has its own, and from there on each
 power of two is divided into 128 equal ones. A percentile is the middle of its bucket, so it is off by half a
 bucket at most, which is 1/256 of the value. All durations up to 18 minutes need 4,480 buckets, however many
 there are of them.
 
-By hand, because it is forty lines, and the libraries that do it bring a second format, a compiler or a
-dependency that the servers would have to carry too.
+It is our own because it takes forty lines, while libraries would add a format, a compiler or a dependency to
+the servers too.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from math import ceil
 RELATIVE_ERROR = 1 / 256
 """How far a percentile may be from the true one, as a share of it."""
 DURATION_NS_MAX = (1 << 40) - 1
-"""About 18 minutes. What took longer counts as this long in percentiles; `max_ns` tells the truth."""
+"""About 18 minutes. Longer durations are clamped to this in percentiles, but not in `max_ns`."""
 
 _FINE_BITS = 7
 _BUCKETS = ((40 - _FINE_BITS - 1) << _FINE_BITS) + (2 << _FINE_BITS)
@@ -34,7 +34,7 @@ class Histogram:
         self.max_ns = 0
 
     def record(self, duration_ns: int, times: int = 1) -> None:
-        """Count a duration; a negative one, which only a clock that was set back could give, as none."""
+        """Record a duration; a negative one, from a clock that was set back, counts as 0."""
         duration_ns = max(0, duration_ns)
         if duration_ns > self.max_ns:
             self.max_ns = duration_ns
@@ -45,7 +45,7 @@ class Histogram:
         self._buckets[(shift << _FINE_BITS) + (duration_ns >> shift)] += times
 
     def add(self, other: Histogram) -> None:
-        """Count everything that another one has counted."""
+        """Merge another histogram into this one."""
         self._buckets = [mine + its for mine, its in zip(self._buckets, other._buckets, strict=True)]
         self.count += other.count
         self.total_ns += other.total_ns

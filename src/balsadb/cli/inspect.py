@@ -70,7 +70,7 @@ _READS: Final = {
     b"zset": (b"ZRANGE", b"0", b"-1", b"WITHSCORES"),
     b"stream": (b"XRANGE", b"-", b"+"),
 }
-"""By what TYPE answers: the command that returns all of a value, and its arguments behind the key."""
+"""For each type, the command that reads a whole value, and its arguments after the key."""
 
 
 def get(directory: str, key: str, database: int) -> bool:
@@ -99,7 +99,7 @@ def get(directory: str, key: str, database: int) -> bool:
 
 
 def _words(element: Reply | tuple[Reply, Reply]) -> Iterator[bytes]:
-    """Yield everything in an element, one after the other."""
+    """Yield the strings and numbers of an element, flattened."""
     if isinstance(element, list | tuple):
         for part in element:
             yield from _words(part)
@@ -117,7 +117,7 @@ def _look(directory: str) -> Report:
 
 @contextmanager
 def _machine(directory: str) -> Iterator[StateMachine]:
-    """Yield the state machine, trying again when a running node has moved on from the files just seen."""
+    """Yield the state machine, retrying if a running node has replaced the files meanwhile."""
     try:
         with ExitStack() as stack:
             for attempt in range(1, LOOKS + 1):
@@ -137,7 +137,7 @@ def _machine(directory: str) -> Iterator[StateMachine]:
 
 
 def _where(report: Report) -> tuple[str, Meta, Current | None]:
-    """Return where the keys are; raises what keeps them from being read."""
+    """Return the arguments for `committed_machine`. Raises if the directory can't be read."""
     for finding in report.findings:
         if finding.damage:
             raise DataError(finding.path, finding.offset, finding.problem, finding.remedy)
@@ -155,7 +155,7 @@ def _plain(value: Any) -> Any:
     """Turn a report into what JSON knows: structs by field name, bytes in hex."""
     if isinstance(value, StateMetadata):
         fields = msgspec.structs.asdict(value)
-        # The configuration stands decoded beside it, and digests are text by themselves.
+        # The report has the configuration in decoded form, and digests are already text.
         del fields["configuration"]
         fields["digests"] = {index: digest.decode() for index, digest in value.digests}
         return _plain(fields)
@@ -188,7 +188,7 @@ def _lines(report: Report) -> Iterable[str]:
         yield from (f"  {path}" for path in report.diverged)
     if report.left_over:
         yield ""
-        yield "left over from work that was interrupted or is under way"
+        yield "left over from work that was interrupted or is in progress"
         yield from (f"  {path}" for path in report.left_over)
     if report.findings:
         yield ""

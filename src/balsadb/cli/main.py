@@ -392,7 +392,7 @@ def export(
     ] = None,
     timeout: Seconds = 60.0,
 ) -> None:
-    """Write all keys and functions into a file that a Redis or Valkey can start with.
+    """Write all keys and functions into a file that Redis or Valkey can start with.
 
     Each key is as of the moment at which it is read. For one moment for all, export a restored backup.
 
@@ -488,7 +488,7 @@ def sim(
     ] = False,
     jobs: Annotated[
         int | None,
-        typer.Option(envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per processor]"),
+        typer.Option(envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"),
     ] = None,
 ) -> None:
     """Run simulated clusters, with faults, and check every promise.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 LOOK_SECONDS = 2.0
-"""How long a server may take to name the others."""
+"""Timeout for discovering the members."""
 WATCH_SECONDS = 1.0
 PIPE_COLUMNS = 200
 
@@ -68,7 +68,7 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
     with Live(_status_table(_status_rows(answers_of(contact, seconds))), auto_refresh=False) as live:
         while True:
             time.sleep(WATCH_SECONDS)
-            # A cluster that is down for a moment is just what one watches for.
+            # Keep watching even when no server answers: that is what the user wants to see.
             live.update(_status_table(_status_rows(survey(contact, seconds))), refresh=True)
 
 
@@ -151,7 +151,7 @@ def _status_table(rows: Sequence[Row]) -> Table:
     for name in ("term", "leader", "commit", "applied", "lag", "keys"):
         table.add_column(name, justify="right")
     for row in rows:
-        # No plain texts: what servers say could be markup.
+        # Wrap strings in `Text`, so that Rich does not interpret a server's reply as markup.
         where = Text(printable(row["address"]))
         if "error" in row:
             table.add_row("?", where, Text(printable(reason(row["error"])), "red"))

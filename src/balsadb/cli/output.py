@@ -1,4 +1,4 @@
-"""What commands print. All of it goes through here, so that nothing from elsewhere gets at the terminal."""
+"""Output of commands. All of it goes through here, so that untrusted text can't control the terminal."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from balsadb.util.printable import printable
 
 
 def say(text: str, *, error: bool = False) -> None:
-    """Print lines; what a server, a file or another user has put into them does nothing to the terminal."""
+    """Print lines, with control characters escaped."""
     stream = sys.stderr if error else sys.stdout
     stream.write("\n".join(map(printable, text.split("\n"))) + "\n")
 
 
 def say_columns(rows: Iterable[Sequence[str]]) -> None:
-    """Print rows whose columns stand below each other."""
+    """Print rows with aligned columns."""
     lines = [[printable(text) for text in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:

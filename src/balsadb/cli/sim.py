@@ -15,10 +15,10 @@ from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Kind, Outcome, describe, run_many, run_seed
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
-"""Exit status by the worst outcome; a broken promise is worse than standing still."""
+"""Exit status by the worst outcome; a safety violation is worse than a liveness failure."""
 SEVERITY = (Kind.SAFETY, Kind.CRASH, Kind.LIVENESS)
 REPORTED_MAX = 5
-"""Failures that are told in full; the others are counted and named."""
+"""Number of failures that are reported in full; the others are only listed."""
 
 
 def sim(seed: int | None, runs: int | None, minutes: float | None, trace: bool, jobs: int | None) -> None:

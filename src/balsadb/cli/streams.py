@@ -1,8 +1,7 @@
-"""The standard streams as commands want them, whatever starts the command.
+"""Makes sure that the standard streams are open.
 
-A supervisor may close them. The next file that is opened then gets the number of one, and what is meant for
-the log goes into that file; or a library ends the process, because it has been told to close a standard
-stream.
+A supervisor may close them. The next file opened would then get one of their descriptors, and log lines would
+go into that file; or a library would abort the process when asked to close a standard stream.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from io import TextIOWrapper
 
 
 def open_standard_streams() -> None:
-    """Open the null device in the place of closed streams, and let no character stop the output."""
+    """Replace closed streams with the null device, and escape characters that can't be encoded."""
     for number, name in enumerate(("stdin", "stdout", "stderr")):
         try:
             os.fstat(number)

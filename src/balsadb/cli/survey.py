@@ -1,4 +1,4 @@
-"""All servers of a cluster are asked how they are, also those that only the others name."""
+"""Queries the status of all servers of a cluster, including those discovered through the others."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def survey(contact: Contact, seconds: float) -> list[Answer]:
 
 
 def answers_of(contact: Contact, seconds: float) -> list[Answer]:
-    """Return the same. Raises why not when no server answers."""
+    """Like `survey`, but raise the cause if no server answers."""
     answers = survey(contact, seconds)
     if not any(answer.facts for answer in answers):
         failures = [answer.failure for answer in answers if answer.failure is not None]
@@ -58,8 +58,7 @@ def answers_of(contact: Contact, seconds: float) -> list[Answer]:
 
 
 def explain(error: ClientError, contact: Contact) -> ClientError:
-    """Return the error of a call that asked one server at a time, with the cause that all servers show
-    together."""
+    """Return a better error for a failed call, with the cause that a survey of all servers shows."""
     answers = survey(contact, EXPLAIN_SECONDS)
     cluster = Cluster(answers)
     nothing_done = isinstance(error, NotApplied)
@@ -76,7 +75,7 @@ def explain(error: ClientError, contact: Contact) -> ClientError:
 def ask_all(
     contact: Contact, addresses: Sequence[Address], command: Sequence[Word], seconds: float
 ) -> list[tuple[Address, Any]]:
-    """Ask every server at the same time, so that one that is silent costs its time only once."""
+    """Query all servers concurrently, so that their timeouts overlap."""
 
     def one(address: Address) -> Any:
         try:
@@ -108,7 +107,7 @@ def _ask(contact: Contact, address: Address, seconds: float) -> Answer:
         took = time.monotonic() - began
         if not isinstance(facts.get("id"), int):
             raise ProtocolError("it is no BalsaDB server")
-        with suppress(CommandError):  # a user may have the right to the one and not to the other
+        with suppress(CommandError):  # a user may have permission for STATUS but not MEMBERS
             members = contact.ask(address, ["RAFT", "MEMBERS"], seconds)
             answer.members = [_plain(member) for member in members or ()]
     except (ClientError, ProtocolError) as error:

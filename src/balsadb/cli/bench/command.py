@@ -35,7 +35,7 @@ def bench(
         typer.Option(min=0.1, envvar="BALSADB_SECONDS", help="How long to measure each operation."),
     ] = 10.0,
     keys: Annotated[
-        int, typer.Option(min=1, max=10**9, envvar="BALSADB_KEYS", help="Keys, of which each is as likely.")
+        int, typer.Option(min=1, max=10**9, envvar="BALSADB_KEYS", help="Number of keys, chosen uniformly.")
     ] = 10_000,
     value_bytes: Annotated[
         int,
@@ -73,10 +73,10 @@ def bench(
     connections, as those of a Redis client, and what they see is counted: a refused command is an error, and
     the exit status is 1 when there was one. Ctrl-C ends it with a table of what was measured.
 
-    Without --rate each client sends again when it has its answer, so a server that stands still gets fewer
-    requests, and its pause counts as one slow operation. With --rate operations become due at that rate and
-    latency counts from when an operation was due, not from when a client was free to send it: a pause counts
-    for every operation that it delays (no coordinated omission). Latencies are right to 0.4 %.
+    Without --rate each client sends again when it has its answer, so a stalled server gets fewer requests,
+    and its pause counts as one slow operation. With --rate operations become due at that rate and latency
+    counts from when an operation was due, not from when a client was free to send it: a pause counts for
+    every operation that it delays (no coordinated omission). Latencies are right to 0.4 %.
 
     \b
     balsadb bench

@@ -22,16 +22,16 @@ OPERATIONS = {
     "incr": ("incr",),
     "mixed": ("set", "get"),
 }
-"""What `--operation` may name, and the kinds of commands that it draws from, each as often as the others."""
+"""The values of `--operation`, and the commands that each one samples uniformly."""
 
 LINE_BYTES_MAX = 64 * 1024
 """A reply's first line may not be longer; no server of ours comes near it."""
 ERROR_WORDS_MAX = 20
-"""First words by which errors are told apart; errors with further ones are counted together."""
+"""Maximum number of distinct error codes that are counted; further ones are lumped together."""
 
 _STEMS = {"set": b"value:", "get": b"value:", "append": b"append:", "incr": b"count:"}
 _VALUES_MAX = 64
-"""Different values that are written in turns. They are random, because a compressible value is a gift."""
+"""Number of distinct values, used round-robin. They are random, so that compression can't help."""
 _VALUES_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of all values together: large values are fewer, at least one."""
 _DELETE_KEYS = 100
@@ -43,7 +43,7 @@ _ONE_LINE = frozenset(b"+-:_")
 class Commands:
     """The commands of one run of `balsadb bench`, and all the keys that they may touch.
 
-    A key is the prefix, what it is for, and a number below `keys`; numbers are drawn evenly.
+    A key consists of the prefix, its purpose, and a uniformly random number below `keys`.
     """
 
     def __init__(self, prefix: bytes, keys: int, value_bytes: int, random: Random) -> None:
@@ -87,11 +87,11 @@ class ReplyCounter:
 
     def __init__(self) -> None:
         self._held = b""
-        """The beginning of a line that has not all come."""
+        """The start of an incomplete line."""
         self._skip = 0
-        """Bytes that the string under way still needs."""
+        """Bytes still to be skipped of the current bulk string."""
         self.refusals: list[tuple[int, str]] = []
-        """Of the last piece: which of its replies, counted from 0, were errors, and what they said."""
+        """Position (from 0) and text of each error reply in the last piece of input."""
 
     def feed(self, data: bytes) -> int:
         """Return how many replies a piece of input completes. Raises ProtocolError."""
@@ -144,10 +144,10 @@ def _string_bytes(length: bytes) -> int:
 
 
 class Schedule:
-    """When the operations of a fixed rate are due, whatever the servers do: the n-th n/rate after the begin.
+    """The schedule of a fixed-rate load: operation n is due n/rate seconds after the start.
 
-    Latency is counted from then. A generator that waits for an answer before it takes the time of the next
-    operation would leave out exactly the operations that a slow server has kept waiting.
+    Latency is measured from that time, to avoid coordinated omission: a generator that waits for a reply
+    before it times the next operation leaves out exactly the operations that a slow server delayed.
     """
 
     def __init__(self, rate: float, begin_ns: int) -> None:
@@ -174,18 +174,18 @@ class Schedule:
 
 
 class Tally:
-    """What came of the commands of one kind."""
+    """Latencies and errors of one kind of command."""
 
     def __init__(self, kind: str) -> None:
         self.kind = kind
         self.latest = Histogram()
-        """Since the last `turn`."""
+        """Latencies since the last call of `turn`."""
         self.total = Histogram()
-        """Until the last `turn`."""
+        """Latencies up to the last call of `turn`."""
         self.errors: dict[str, int] = {}
-        """How many, by their first word."""
+        """Number of errors, by error code."""
         self.first_errors: dict[str, str] = {}
-        """What the first one with that word said."""
+        """The first error message for each code."""
 
     def fail(self, text: str, times: int = 1) -> None:
         """Count errors that say the same."""
@@ -196,7 +196,7 @@ class Tally:
         self.first_errors.setdefault(word, text)
 
     def turn(self) -> Histogram:
-        """Begin a new second; returns what the last one brought."""
+        """Start a new interval, and return the histogram of the previous one."""
         latest, self.latest = self.latest, Histogram()
         self.total.add(latest)
         return latest

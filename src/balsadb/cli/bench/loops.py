@@ -36,7 +36,7 @@ TICK_SECONDS = 0.0002
 
 
 def check_login(answer: bytes) -> None:
-    """Raise what the answer to a log-in means, when it is not the good one."""
+    """Raise the appropriate error unless the reply to AUTH is OK."""
     if not answer:
         raise ConnectionResetError("closed at the log-in")
     if not answer.startswith(b"+OK"):
@@ -46,7 +46,7 @@ def check_login(answer: bytes) -> None:
 
 
 class Client(asyncio.Protocol):
-    """One connection and what it waits for."""
+    """One connection and its commands in flight."""
 
     __slots__ = ("_counter", "_load", "_login", "_turn", "sent", "servers", "transport")
 
@@ -56,9 +56,9 @@ class Client(asyncio.Protocol):
         """Tried in this order when a connection is needed."""
         self._counter = ReplyCounter()
         self._login: asyncio.Future[bytes] | None = None
-        """The answer to what was sent first, while that is not there."""
+        """The pending reply to AUTH; None when no login is in progress."""
         self.sent: deque[tuple[int, int, int]] = deque()
-        """What is not answered: the time it counts from, which tally it belongs to, how many."""
+        """Commands in flight, as (start time, index of the tally, count)."""
         self.transport: asyncio.Transport | None = None
         self._turn = 0
 
@@ -144,7 +144,7 @@ class Client(asyncio.Protocol):
             self._load.broken(self, error)
 
     def _take(self, replies: int, now: int) -> None:
-        """Count replies to what was sent first."""
+        """Record replies to the oldest commands in flight."""
         if self._counter.refusals:
             self._take_refusals(replies, now)
             return
@@ -183,7 +183,7 @@ class Client(asyncio.Protocol):
 
 
 class ClosedLoop:
-    """Every client keeps as many commands under way as it may."""
+    """Closed-loop pacing: every client keeps its pipeline full."""
 
     unsent = 0
 
@@ -214,9 +214,9 @@ class FixedRate:
         self._rate = rate
         self._schedule: Schedule | None = None
         self._free: deque[Client] = deque()
-        """Once for each command that a client may still send."""
+        """Free pipeline slots: a client appears once for each command that it may still send."""
         self.unsent = 0
-        """How many were due and not sent, because every client had to wait, when it was stopped."""
+        """Operations that were due but unsent at the end, because no client was free."""
 
     def begin(self) -> None:
         """From now on operations become due."""
@@ -337,7 +337,7 @@ class Load:
         """Wait for the answers to what was sent; what gets none has failed."""
         loop = asyncio.get_running_loop()
         end = loop.time() + DRAIN_SECONDS
-        # An event would have to be looked after with every reply.
+        # Poll: an event would add work to every reply.
         while loop.time() < end and any(client.sent for client in self._clients):  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         now = perf_counter_ns()
@@ -361,7 +361,7 @@ class Load:
             tally.turn()
 
     def broken(self, client: Client, error: ProtocolError) -> None:
-        """Note that a server talks nonsense: there is nothing to measure."""
+        """Abort the measurement after a protocol error."""
         self._failure = ProtocolError(f"{format_address(*client.server)}: {error}")
         if client.transport is not None:
             client.transport.abort()

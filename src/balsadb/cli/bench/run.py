@@ -173,7 +173,7 @@ class _Run:
 
 
 def bench(contact: Contact, options: BenchOptions, as_json: bool) -> int:
-    """Load a cluster and print what came of it; returns the exit status."""
+    """Run the benchmark and print its results; return the exit status."""
     options.check()
     found = contact.addresses if options.spread else _leader_first(contact)
     random = Random()
@@ -276,7 +276,7 @@ def _chunk(commands: Iterator[bytes]) -> list[bytes]:
 
 
 class _Line:
-    """One line on the terminal that says how it goes; nothing where standard error is no terminal."""
+    """A progress line on standard error, shown only if that is a terminal."""
 
     def __init__(self) -> None:
         self._stack = ExitStack()
@@ -342,7 +342,7 @@ def _table(loads: Iterable[Load]) -> Table:
 
 
 def _sentences(loads: Iterable[Load]) -> Iterator[str]:
-    """Say what a table can't."""
+    """Yield notes on errors and unsent operations, to follow the table."""
     for load in loads:
         for tally in load.tallies:
             for word, count in tally.errors.items():

@@ -34,7 +34,7 @@ def add(nodes: NewNodes, contact: Contact, timeout: Seconds = 120.0, as_json: Js
     """Make new nodes voters, and wait until they are.
 
     Each new node is started with `balsadb serve --join`, before or after this. It gets the data first, and
-    votes only when it has caught up. A node that is started with --join asks for this by itself.
+    votes only when it has caught up. A node that is started with --join asks for this automatically.
 
     \b
     balsadb member add 4=db4:8001,db4:7001
@@ -93,7 +93,7 @@ def transfer(
     timeout: Seconds = 10.0,
     as_json: Json = False,
 ) -> None:
-    """Hand leadership over to a node, or to the one that is furthest, and print who leads.
+    """Transfer leadership to a node, or to the most up-to-date one, and print who leads.
 
     \b
     balsadb transfer

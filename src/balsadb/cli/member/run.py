@@ -1,7 +1,7 @@
-"""member and transfer: ask for a change, show how it goes on, and wait for its end.
+"""member and transfer: request a change, show its progress, and wait until it is done.
 
-A change is asked for again until the cluster says that it is done: a repeated request runs once, so lost
-answers, elections and slow newcomers need no care here.
+The request is repeated until the cluster reports it as done. It is idempotent, so lost replies, elections and
+slow new nodes need no special handling.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from balsadb.util.address import format_address, parse_address
 ASK_SECONDS = 5.0
 """How long a server may take for one answer; it finds one within its own request timeout."""
 LOOK_SECONDS = 1.0
-"""The same for how a change goes on, which is worth less patience."""
+"""Timeout of progress queries, which are not worth a longer wait."""
 PAUSE_SECONDS = 0.2
 AGAIN = frozenset({"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING"})
 """Codes of answers after which the same request may succeed, here or elsewhere."""
@@ -36,7 +36,7 @@ def show(contact: Contact, seconds: float, as_json: bool) -> None:
     """Print the members as the leader sees them; without a leader as any node does."""
     status, members = _look(contact, seconds)
     if not status:
-        answers_of(contact, seconds)  # which says why none answers
+        answers_of(contact, seconds)  # raises with the reason why no server answers
         raise NoServer("the servers do not say who the members are")
     if as_json:
         print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}})
@@ -73,7 +73,7 @@ def replace(contact: Contact, seconds: float, as_json: bool, old: int, new: str)
 
 
 def transfer(contact: Contact, seconds: float, as_json: bool, node: int | None) -> None:
-    """Hand leadership over, and print the new leader."""
+    """Transfer leadership, and print the new leader."""
     words: list[Word] = ["RAFT", "TRANSFER"] if node is None else ["RAFT", "TRANSFER", node]
     _insist(contact, words, seconds)
     status, _ = _look(contact, ASK_SECONDS)
@@ -139,11 +139,11 @@ def _new_node(text: str) -> list[Word]:
     ]
 
 
-# --------------------------------------------------------------------- how it goes on
+# --------------------------------------------------------------------- progress
 
 
 class _Progress:
-    """Says on standard error how a change goes on, whenever that is something new."""
+    """Prints the progress of a change to standard error whenever it changes."""
 
     def __init__(self, contact: Contact) -> None:
         self._contact = contact
@@ -171,7 +171,7 @@ class _Progress:
 
 
 def _stage(status: Facts, members: Sequence[Facts]) -> str:
-    """Say where a change stands; nothing when none is under way."""
+    """Describe the stage of the membership change; empty if none is in progress."""
     if status.get("outgoing_voters"):
         return "joint: the old and the new voters decide together"
     if not status.get("promote"):
@@ -198,7 +198,7 @@ def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
             status = pairs(contact.ask(address, ["RAFT", "STATUS"], seconds))
             members = [_member(row) for row in contact.ask(address, ["RAFT", "MEMBERS"], seconds)]
         except AuthenticationError:
-            raise  # the same everywhere
+            raise  # every server would refuse these credentials
         except (ClientError, ProtocolError, TypeError):
             continue
         if status.get("role") == b"leader":

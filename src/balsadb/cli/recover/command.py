@@ -1,6 +1,6 @@
 """The command `balsadb recover` and its flags. `run.py` does the work.
 
-Two of its flags can't be given by a variable: what lets a recovery happen must be typed for this one.
+`--confirm` and `--force` have no environment variables: they must be typed for each recovery.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def recover(
     timeout: Seconds = 2.0,
     as_json: Json = False,
 ) -> None:
-    """Let a cluster go on that has lost the majority of its nodes for ever.
+    """Recover a cluster that has permanently lost the majority of its nodes.
 
     Name the data directories that are left, of stopped nodes; without any, the servers that still answer are
     looked at. The report says which node has the longest safe log and what may be lost, and changes nothing.

@@ -1,7 +1,7 @@
-"""recover: what is left of a cluster without a majority, and how one of its nodes goes on alone (rule M4).
+"""recover: report on a cluster without a majority, and make one node its sole voter (rule M4).
 
-Nothing happens without the word that the report ends with. It names the node, the end of its log and the
-cluster, so a line from the history of a shell does nothing on other data, nor a second time on the same.
+Nothing changes without the confirmation word that the report ends with. It names the node, the end of its log
+and the cluster, so a line from the shell history has no effect on other data, nor twice on the same.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from balsadb.storage.repair.view import StoredEntryFailed, committed_machine
 from balsadb.storage.state.rocksdb import Current
 
 ID_BYTES = 16
-"""Of a cluster's id, as of the one that a first leader draws."""
+"""Length of a cluster id, the same as of the one that a first leader generates."""
 
 
 def from_directories(directories: Sequence[str], confirm: str | None, force: bool, as_json: bool) -> bool:
-    """Report on the data directories of stopped nodes; with the right word, recover the safest one.
+    """Report on the data directories of stopped nodes; if confirmed, recover the safest one.
 
-    False: none of them is fit.
+    Returns False if none of them is usable.
     """
     os.umask(0o077)
     for directory in directories:
@@ -86,7 +86,7 @@ def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json:
 
 
 def _live(place: str, status: Mapping[str, Any]) -> Survivor:
-    """Read RAFT STATUS. An entry counts when it is on the server's disk."""
+    """Build a `Survivor` from a server's reply to RAFT STATUS."""
 
     def ids(name: str) -> tuple[NodeId, ...]:
         value = status.get(name)
@@ -129,13 +129,13 @@ def _live(place: str, status: Mapping[str, Any]) -> Survivor:
 
 
 def word_for(chosen: Survivor) -> str:
-    """Return the word that lets the cluster go on from a survivor."""
+    """Return the confirmation word for recovering from a survivor."""
     cluster = chosen.cluster_id.hex()[:8]
     return f"node-{chosen.node}-entry-{chosen.last_index}-term-{chosen.last_term}-of-{cluster}"
 
 
 def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
-    """Return the survivor that the cluster is to go on from. Raises UsageError when it must not."""
+    """Return the survivor to recover from. Raises UsageError if the recovery must not happen."""
     chosen = judgement.chosen
     if chosen is None:
         raise UsageError(f"nothing is recovered: {'; '.join(_unfit(judgement.survivors))}")
@@ -163,7 +163,7 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
 def _recovered(judgement: Judgement) -> int:
     """Return the number of the recovery that has led to the present, lone voter; 0 when there was none."""
     configuration, chosen = judgement.configuration, judgement.chosen
-    # Another node may be the only voter by now, or on its way to be: it may be lost in its turn.
+    # Another node may have become the sole voter since, or be about to, and may itself be lost.
     alone = chosen is not None and {*configuration.voters, *configuration.outgoing} == {chosen.node}
     return len(configuration.former) if alone else 0
 
@@ -185,7 +185,7 @@ def _try_log(report: Report) -> None:
         with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
             pass
     except (DataError, FileNotFoundError):
-        if report.process is None:  # else its node has moved on from these files
+        if report.process is None:  # otherwise the running node has replaced these files
             raise
 
 
@@ -230,7 +230,7 @@ def _next_step(
 
 
 def _live_step(judgement: Judgement, stuck: int) -> tuple[str, str]:
-    """Return the same for servers; `stuck` is a failed entry at which one of them waits, or 0."""
+    """Like `_next_step`, for running servers; `stuck` is a failed entry at which one waits, or 0."""
     chosen = judgement.chosen
     if chosen is None:
         return "None of these servers can carry the cluster on. Restore the newest backup.", ""
@@ -248,7 +248,7 @@ def _live_step(judgement: Judgement, stuck: int) -> tuple[str, str]:
         )
     failed = f"Log entry {stuck} has failed, and a recovery has to apply it too: see balsadb doctor first.\n"
     return (
-        f"{failed if stuck else ''}If the others are lost for ever: stop node {chosen.node} at "
+        f"{failed if stuck else ''}If the others are lost forever: stop node {chosen.node} at "
         f"{chosen.place} and every other server of this cluster, and run on the machine of that node, with "
         "its --data-dir\n"
         "  balsadb recover DIR\n"

@@ -37,7 +37,7 @@ def serve(
         typer.Option(
             metavar="yes|read-only|no",
             envvar="BALSADB_DASHBOARD_COMMANDS",
-            help="May the dashboard run commands, for users with a right to them?  [default: yes]",
+            help="May the dashboard run commands, within each user's permissions?  [default: yes]",
         ),
     ] = None,
     cluster: Annotated[
@@ -67,13 +67,13 @@ def serve(
     election_timeout_ms: Annotated[
         int | None,
         typer.Option(
-            envvar="BALSADB_ELECTION_TIMEOUT_MS", help="Silence until a new leader is sought.  [default: 500]"
+            envvar="BALSADB_ELECTION_TIMEOUT_MS", help="Leader silence before an election.  [default: 500]"
         ),
     ] = None,
     heartbeat_ms: Annotated[
         int | None,
         typer.Option(
-            envvar="BALSADB_HEARTBEAT_MS", help="How often the leader says that it lives.  [default: 50]"
+            envvar="BALSADB_HEARTBEAT_MS", help="Interval between a leader's heartbeats.  [default: 50]"
         ),
     ] = None,
     snapshot_log_bytes: Annotated[
@@ -122,7 +122,7 @@ def serve(
         int | None,
         typer.Option(
             envvar="BALSADB_CLIENT_IDLE_MS",
-            help="When a client that says nothing is closed; 0: never.  [default: 0]",
+            help="Close a client that is idle for this long; 0: never.  [default: 0]",
         ),
     ] = None,
     backup_dir: Annotated[
@@ -214,7 +214,9 @@ def serve(
     insecure: Annotated[
         bool | None,
         typer.Option(
-            "--insecure", envvar="BALSADB_INSECURE", help="Open ports to other machines without all that."
+            "--insecure",
+            envvar="BALSADB_INSECURE",
+            help="Open ports to other machines without authentication.",
         ),
     ] = None,
     log_format: Annotated[
@@ -264,7 +266,7 @@ def serve(
     names both. Others may join it later: on the same machine they need a directory of their own and no more.
 
     Ends with 0 after SIGTERM, 2 when the settings make no sense or an address is taken, and 3 when it can't
-    trust its data or its disk; it should not be started again by itself then.
+    trust its data or its disk; it should not be restarted automatically then.
 
     \b
     balsadb serve

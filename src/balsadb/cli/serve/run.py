@@ -1,4 +1,4 @@
-"""serve: settings from everywhere become one configuration, and a server runs with it."""
+"""serve: merge flags, variables and the file into one configuration, and run a server with it."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
 
 
 def _leave_with_parent() -> None:
-    """Wait for the end of standard input, a pipe that only our parent can close or leave open by dying."""
+    """Exit when standard input ends: it is a pipe that closes when our parent closes it or dies."""
     while os.read(0, 1024):
         pass
     os.kill(os.getpid(), signal.SIGTERM)

@@ -1,7 +1,7 @@
-"""Answers of the database, as people read them at a prompt, and as programs read them from a pipe.
+"""Formats replies: for people at a prompt, and for programs that read a pipe.
 
-At a prompt nothing that a key or value holds gets at the terminal: what is no visible text stands as an
-escape that can be typed again. What belongs together in pairs becomes a table.
+At a prompt, unprintable characters in keys and values are shown as escapes that can be typed back in, so they
+can't control the terminal. Replies that consist of pairs become tables.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply, Status
 from balsadb.util.printable import printable
 
 PAIRED: Final = frozenset((b"HGETALL", b"ZPOPMAX", b"ZPOPMIN"))
-"""Commands that answer names and values by turns."""
+"""Commands whose reply alternates between names and values."""
 PAIRED_WITH: Final = frozenset((b"WITHSCORES", b"WITHVALUES"))
-"""Words that make a command do so."""
+"""Options that make a reply alternate between names and values."""
 ENTRIES: Final = frozenset((b"XRANGE", b"XREVRANGE"))
 TEXTS: Final = re.compile(
     rb"(?i)INFO|LOLWUT|CLIENT (LIST|INFO)|CLUSTER (INFO|NODES)|(LATENCY|MEMORY) DOCTOR", re.DOTALL
 )
-"""Commands whose answer is lines for people."""
+"""Commands whose reply is human-readable text."""
 SHORT: Final = 60
-"""Characters of a value in a table."""
+"""Maximum length of a value in a table, in characters."""
 _SPECIAL: Final = re.compile(r'["\\]')
 _ESCAPES: Final = {"\n": r"\n", "\r": r"\r", "\t": r"\t", "\a": r"\a", "\b": r"\b"}
 
@@ -34,7 +34,7 @@ def quoted(value: bytes) -> str:
 
 
 def _text(value: bytes) -> str:
-    """Decode a value; a byte that is no part of a text becomes a character that is not printable."""
+    """Decode a value; bytes that are not UTF-8 become unprintable surrogates."""
     return value.decode(errors="surrogateescape")
 
 
@@ -64,7 +64,7 @@ def plain(reply: Reply) -> bytes:
 
 
 def shown(argv: Sequence[bytes], reply: Reply) -> str:
-    """Return an answer for people: several lines without an end."""
+    """Format a reply for people, without a trailing newline."""
     if isinstance(reply, bytes) and TEXTS.fullmatch(b" ".join(argv[:2])):
         return "\n".join(map(printable, reply.decode(errors="replace").splitlines()))
     table = _table(argv, reply) if isinstance(reply, list) and reply else None
@@ -88,7 +88,7 @@ def _value(reply: Reply, indent: str) -> str:
 
 
 def _items(items: list[Reply], indent: str) -> str:
-    """Number the items; what belongs to one stands below each other behind its number."""
+    """Number the items, and indent nested lines to align after the number."""
     width = len(str(len(items)))
     deeper = indent + " " * (width + 2)
     lines = [f"{number:>{width}}) {_value(item, deeper)}" for number, item in enumerate(items, 1)]
@@ -126,7 +126,7 @@ def _entries(reply: list[Reply]) -> list[list[str]] | None:
 
 
 def _cell(value: Reply) -> str:
-    """Return a value in a table: without quotes where it is plain to see without."""
+    """Format a table cell, with quotes only if they are needed."""
     text = _text(value) if isinstance(value, bytes) else str(value)
     text = (
         text

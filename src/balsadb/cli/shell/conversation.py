@@ -1,8 +1,8 @@
-"""Where the commands of a prompt go.
+"""Routes the commands of the shell.
 
-Most go to a Clerk: a node that dies is a pause, and a write runs once. What changes the meaning of a
-connection gets one for itself, at one node: WATCH until EXEC, CLIENT, and SUBSCRIBE or MONITOR as long as
-they listen. MULTI only collects; EXEC sends everything in one go.
+Most go to a Clerk, so a node failure is only a pause and a write runs exactly once. Commands with connection
+state use a dedicated connection to one node: WATCH until EXEC, CLIENT, and SUBSCRIBE or MONITOR while they
+listen. MULTI only queues locally; EXEC sends everything at once.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from balsadb.kv.protocol.reply import OK, QUEUED, Reply, Status
 from balsadb.util.address import format_address
 
 LISTENING: Final = frozenset((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"MONITOR"))
-"""Commands after which a server sends by itself."""
+"""Commands after which the server pushes messages."""
 _RETRY_SECONDS: Final = 0.2
 
 
@@ -60,7 +60,7 @@ def _plain(argv: Sequence[bytes]) -> Operation[Reply]:
 
 
 class Conversation:
-    """What a prompt says to a cluster, and what has been said so far."""
+    """The state and the connections of one shell session."""
 
     def __init__(self, contact: Contact, seconds: float, database: int = 0) -> None:
         self.database = database
@@ -73,7 +73,7 @@ class Conversation:
         self._is_spoiled = False
         """Whether a command since MULTI was refused, so that EXEC must not run the others."""
         self._in_transaction = False
-        """Whether the line is between MULTI and EXEC."""
+        """Whether the dedicated connection is between MULTI and EXEC."""
         self._line: Line | None = None
         self._clerk = make_clerk(_PlainClerk, contact, self._seconds, database)
         self._own: Mapping[bytes, Callable[[list[bytes]], Reply]] = {
@@ -109,11 +109,11 @@ class Conversation:
         return self._clerk.ask(argv)
 
     def look(self, argv: list[bytes]) -> Reply:
-        """Read something beside all that is said here. Threads may do so."""
+        """Run a read outside any transaction of the session. Thread-safe."""
         return self._clerk.ask(argv)
 
     def listen(self, argv: list[bytes]) -> Iterator[Reply]:
-        """Yield what a server sends after a command, and a `Status` where another one goes on."""
+        """Yield the messages pushed after a command, and a `Status` at each reconnect to another server."""
         if self.queued is not None:
             raise CommandError(f"ERR {argv[0].decode(errors='replace')} is not allowed in a transaction")
         while True:
@@ -210,7 +210,7 @@ class Conversation:
         raise UsageError("this prompt says HELLO by itself; AUTH changes the user")
 
     def _move(self, contact: Contact, database: int) -> None:
-        """Go on as another user, or in another database, once a server has agreed to that."""
+        """Switch to another user or database, once a server has accepted it."""
         clerk = make_clerk(_PlainClerk, contact, self._seconds, database)
         try:
             clerk.ask([b"PING"])
@@ -223,7 +223,7 @@ class Conversation:
     # ------------------------------------------------------------------- one node
 
     def _ask_one_node(self, argv: Sequence[bytes]) -> Reply:
-        """Ask over the connection that belongs to this prompt alone."""
+        """Send a command over the session's dedicated connection."""
         if self._line is None:
             self._line = self._connect()[1]
         try:

@@ -1,4 +1,4 @@
-"""What is known of a command while it is typed: what can come next, and what it does."""
+"""Completion and inline help for the command that is being typed."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ OWN: Final = {
     "clear": "clear: empty the screen",
     "exit": "exit: leave, as Ctrl-D does",
 }
-"""What the prompt does itself."""
+"""The shell's built-in commands, with their help."""
 _OPTION: Final = re.compile(r"\b[A-Z][A-Z-]+\b")
 _PLAIN: Final = re.compile(r"[^\s\"'\\]+")
 
 Keys = Callable[[bytes], Iterable[bytes]]
-"""Finds keys that begin with something."""
+"""Returns the keys that begin with a prefix."""
 
 
 def candidates(text: str, find_keys: Keys) -> Iterator[tuple[str, int, str]]:
-    """Yield what the last word may become, how many characters of `text` it replaces, and a remark."""
+    """Yield completions of the last word, as (text, number of characters replaced, description)."""
     words = split_arguments(text.encode(errors="surrogateescape"))
     if words is None:
         return

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from prompt_toolkit.history import History
 
 HISTORY: Final = "BALSADB_HISTORY"
-"""Variable with the file that keeps what was typed; empty for none."""
+"""Environment variable that names the history file; empty disables it."""
 SECRETS: Final = frozenset(("AUTH", "HELLO", "ACL", "MIGRATE"))
-"""Commands that are not kept: they may have a password."""
+"""Commands that are left out of the history, because they may contain a password."""
 UNBALANCED: Final = "a quote is not closed, or something follows a closing quote"
 KEYS_SHOWN: Final = 50
 """Keys that are offered at a time."""
@@ -177,7 +177,7 @@ class _Prompt:
         return "\n".join(filter(None, (values, describe(text)))) or "help, Tab, Ctrl-D"
 
     def _find_keys(self, begun: bytes) -> list[bytes]:
-        """Return some keys that begin so."""
+        """Return some of the keys with this prefix."""
         pattern = b"".join(b"\\%c" % byte if byte in b"*?[]\\" else b"%c" % byte for byte in begun) + b"*"
         with suppress(BalsaError):
             match self._conversation.look([b"SCAN", b"0", b"MATCH", pattern, b"COUNT", b"1000"]):
@@ -186,7 +186,7 @@ class _Prompt:
         return []
 
     def _follow(self) -> None:
-        """Read the watched values again and again, so that the toolbar shows them as they are."""
+        """Poll the watched keys, so that the toolbar shows their current values."""
         while True:
             values = {}
             for key in list(self._conversation.watched):
@@ -206,7 +206,7 @@ class _Prompt:
 
 
 def _history() -> History:
-    """Return what keeps the typed lines, in a file that only its owner reads, if there can be one."""
+    """Return the history: in a file that only its owner can read, or in memory if that fails."""
     from prompt_toolkit.history import FileHistory, InMemoryHistory
 
     path = os.environ.get(HISTORY, str(Path.home() / ".balsadb_history"))
