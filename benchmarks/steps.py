@@ -61,24 +61,24 @@ class _Cutter:
         self.store.put(b"key:%012d" % number, (value, self.index, 0))
         options = ReplicaOptions()
         return (
-            self.store.changed_keys >= options.checkpoint_keys_max
-            or self.store.changed_bytes >= options.checkpoint_bytes_max
+            len(self.store.buffer.changes) >= options.checkpoint_keys_max
+            or self.store.buffer.changed_bytes >= options.checkpoint_bytes_max
         )
 
     def checkpoint(self) -> None:
         """Take a checkpoint and write it to disk."""
         bookkeeping = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
         checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
-        while keys := self.store.uncounted(checkpoint):
+        while keys := self.store.key_count.uncounted(checkpoint):
             present = self._timed("count", "worker", lambda: self.state.count_present(keys))
-            self._timed("note count", "loop", lambda: self.store.counted(checkpoint, keys, present))  # noqa: B023
+            self._timed("note count", "loop", lambda: self.store.key_count.counted(checkpoint, keys, present))  # noqa: B023
         batch = self.state.batch()
         slices = checkpoint.build(batch)
         while self._timed("sort, encode", "loop", lambda: next(slices, checkpoint)) is not checkpoint:
             pass
         self._timed("write", "worker", lambda: self.state.write(batch))
         self._timed("forget", "loop", lambda: self.store.written(checkpoint))
-        while self._timed("forget", "loop", self.store.trim):
+        while self._timed("forget", "loop", self.store.cache.trim):
             pass
 
     def _timed(self, name: str, thread: str, step: Callable[[], _T]) -> _T:

@@ -39,8 +39,8 @@ def bookkeeping(index: int, **changes: Any) -> StateMetadata:
 
 def in_memory(store: CachedStore) -> dict[bytes, Any]:
     """Return all records that a store has in memory, with None for keys known to be absent."""
-    found = records(cell for part in store._parts for cell in part.items())
-    assert len(found) == store._resident_keys == sum(map(len, store._parts))
+    found = records(cell for part in store.table.shards for cell in part.items())
+    assert len(found) == store.table.count == sum(map(len, store.table.shards))
     return found
 
 
@@ -119,7 +119,7 @@ class DeltaModel(RuleBasedStateMachine):
         self.store.clear()
         self.model.clear()
         self.hints.clear()
-        assert self.store.complete
+        assert self.store.table.complete
 
     @rule(hint=HINTS, present=st.booleans())
     def set_or_drop_a_hint(self, hint: bytes, present: bool) -> None:
@@ -158,7 +158,7 @@ class DeltaModel(RuleBasedStateMachine):
     @rule(keys=st.lists(KEYS, unique=True, max_size=4))
     def begin_to_read_ahead(self, keys: list[bytes]) -> None:
         """As a worker thread does it (rule R5): what it finds may be old when it comes."""
-        self.ahead = (keys, self.base.get_many(keys), self.store.forgotten)
+        self.ahead = (keys, self.base.get_many(keys), self.store.cache.evictions)
 
     @precondition(lambda self: self.ahead is not None)
     @rule()
@@ -168,7 +168,7 @@ class DeltaModel(RuleBasedStateMachine):
 
     @rule(key=KEYS)
     def ask_what_is_in_memory(self, key: bytes) -> None:
-        if self.store.complete:
+        if self.store.table.complete:
             assert self.store.is_resident(key)
         elif self.store.is_resident(key):
             assert in_memory(self.store)[key] == self.model.get(key)
@@ -185,21 +185,25 @@ class DeltaModel(RuleBasedStateMachine):
     @precondition(lambda self: len(self.store.checkpoints) < 3)
     @rule()
     def freeze(self) -> None:
-        changed = self.store.changed_keys
+        changed = len(self.store.buffer.changes)
         checkpoint = self.store.freeze(bookkeeping(self.revision))
-        assert (len(checkpoint.changes), self.store.changed_keys, self.store.changed_bytes) == (changed, 0, 0)
+        assert (len(checkpoint.changes), len(self.store.buffer.changes), self.store.buffer.changed_bytes) == (
+            changed,
+            0,
+            0,
+        )
         self.frozen.append((dict(self.model), set(self.hints)))
 
     @precondition(lambda self: self.store.checkpoints)
     @rule()
     def count_a_slice(self) -> None:
-        self.store.count(self.store.checkpoints[0])
+        self.store.key_count.count(self.store.checkpoints[0])
 
     @precondition(lambda self: self.store.checkpoints)
     @rule()
     def write_the_oldest_checkpoint(self) -> None:
         store, checkpoint = self.store, self.store.checkpoints[0]
-        while store.count(checkpoint):
+        while store.key_count.count(checkpoint):
             pass
         write(self.base, checkpoint)
         store.written(checkpoint)
@@ -216,15 +220,21 @@ class DeltaModel(RuleBasedStateMachine):
         self.frozen = []
         self.ahead = None  # a replica takes nothing that it asked for before an install
         self.model, self.hints = dict(self.written), set(self.written_hints)
-        assert (self.store.changed_keys, self.store.changed_bytes, len(self.store.checkpoints)) == (0, 0, 0)
+        assert (
+            len(self.store.buffer.changes),
+            self.store.buffer.changed_bytes,
+            len(self.store.checkpoints),
+        ) == (0, 0, 0)
 
     @invariant()
     def what_is_kept_in_memory_without_need_is_bounded(self) -> None:
         store = getattr(self, "store", None)
         if store is not None:
-            assert store._cached_bytes <= self.cache_bytes or store._clears
+            assert store.cache._queued_bytes <= self.cache_bytes or store.buffer.pending_clears
             needed = {key for checkpoint in store.checkpoints for key in checkpoint.changes} | set(
-                store._changes
+                store.buffer.changes
             )
-            kept = {key for group, _, _ in store._cached for key in group} | set(store._read)
+            kept = {key for group in store.cache._queue for key in group.cells} | set(
+                store.cache._reading.cells
+            )
             assert set(in_memory(store)) <= needed | kept

@@ -141,7 +141,7 @@ class Rig:
         written = 0
         while self.checkpoints and written < count:
             checkpoint = self.checkpoints.pop(0)
-            while self.machine.store.count(checkpoint):
+            while self.machine.store.key_count.count(checkpoint):
                 pass
             write_checkpoint(self.base, checkpoint)
             self.replica.checkpoint_written(checkpoint, tail_first)

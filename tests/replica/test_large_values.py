@@ -61,15 +61,15 @@ def on_disk(*fill: bytes, then: tuple[bytes, ...] = (), events: bytes = b"") -> 
     if then:
         write(rig, *([then[0], key, *then[1:]] for key in KEYS))
     store = rig.machine.store
-    store._cache_bytes_max = 0
+    store.cache.bytes_max = 0
     rig.replica.take_snapshot()
     rig.turn()
     while rig.checkpoints:
         rig.write()
-    while store.trim():
+    while store.cache.trim():
         pass
     assert not any(map(store.is_resident, KEYS))
-    store._cache_bytes_max = 4 * ROOM
+    store.cache.bytes_max = 4 * ROOM
     return rig
 
 
@@ -154,14 +154,14 @@ def test_a_pipeline_that_needs_no_value_brings_none_into_memory(words, reply):
     rig = on_disk(b"SET", VALUE)
     with in_little_memory(rig):
         assert write(rig, *([words[0], key, *words[1:]] for key in KEYS)) == [reply] * len(KEYS)
-    assert rig.machine.store.cached_bytes == 0
+    assert rig.machine.store.cache.cached_bytes == 0
 
 
 def test_a_scan_for_a_type_brings_no_value_into_memory():
     rig = on_disk(b"SET", VALUE)
     with in_little_memory(rig, prefetched=False):
         assert read(rig, [b"SCAN", b"0", b"COUNT", b"500", b"TYPE", b"string"]) == [[b"0", KEYS]]
-    assert rig.machine.store.cached_bytes == 0
+    assert rig.machine.store.cache.cached_bytes == 0
 
 
 @pytest.mark.parametrize("kind", [RequestKind.READ, RequestKind.WRITE])
@@ -228,13 +228,13 @@ def test_a_header_does_not_outlive_its_record(change):
     rig = on_disk(b"SET", VALUE)
     assert read(rig, [b"STRLEN", KEYS[0]]) == [len(VALUE)]
     write(rig, change)
-    rig.machine.store._cache_bytes_max = 0
+    rig.machine.store.cache.bytes_max = 0
     write(rig, [b"SET", b"other", b"v"])
     rig.replica.take_snapshot()
     rig.turn()
     while rig.checkpoints:
         rig.write()
-    while rig.machine.store.trim():
+    while rig.machine.store.cache.trim():
         pass
     assert not rig.machine.store.is_resident(KEYS[0])
     assert read(rig, [b"STRLEN", KEYS[0]]) == [len(b"short") if change[0] == b"SET" else 0]

@@ -44,7 +44,7 @@ def test_a_node_that_is_sent_a_state_has_missed_messages():
     base, machine = MemoryBackend(), StateMachine((1, 2, 3))
     machine.apply_commands(1, 1, WALL_MS, encode_batch(1, 1, 1, [[b"PUBLISH", b"news", b"1"]]))
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     write_checkpoint(base, checkpoint)
     assert not rig.replica.turn(0, 0, True).missed

@@ -22,13 +22,13 @@ def read_of(*keys: str, order: ConnectionOrder | None = None) -> Request:
 def rig():
     """A lone leader that has a, b and c on disk, and nothing in memory."""
     made = Rig(1, (1,))
-    made.machine.store._cache_bytes_max = 0
+    made.machine.store.cache.bytes_max = 0
     made.lead()
     made.submit("a", "b", "c")
     made.replica.take_snapshot()
     made.turn()
     made.write()
-    while made.machine.store.trim():
+    while made.machine.store.cache.trim():
         pass
     made.finished.clear()
     made.prompt_reads = False
@@ -92,7 +92,7 @@ def test_an_entry_waits_for_the_keys_that_it_looks_at_and_those_behind_it_wait_t
 def test_what_collected_at_a_follower_leaves_in_the_turn_in_which_a_payload_on_cold_keys_has_run():
     """Nothing else may come that would wake it before the next tick."""
     rig = Rig(2, (1, 2, 3), collect_commands_min=4)
-    rig.machine.store.complete = False
+    rig.machine.store.table.complete = False
     rig.follow()
     rig.prompt_reads = False
     (first,) = rig.submit("a")
@@ -151,7 +151,7 @@ def expiring(rig: Rig, count: int, ttl_ms: int = 50) -> None:
     rig.replica.take_snapshot()
     rig.turn()
     rig.write()
-    while rig.machine.store.trim():
+    while rig.machine.store.cache.trim():
         pass
     rig.machine.store.deadlines.restore(rig.base)
     rig.finished.clear()

@@ -41,7 +41,7 @@ def turn(replica: Replica) -> tuple[int, bool]:
         effects = replica.turn(replica.now_ms, 0, True)
         for checkpoint in effects.checkpoints:
             released = True
-            while replica.machine.store.count(checkpoint):
+            while replica.machine.store.key_count.count(checkpoint):
                 pass
             replica.checkpoint_written(checkpoint, 1)
         if effects.write is not None:

@@ -43,7 +43,7 @@ def state_of(*payloads: bytes, term: int = 1, noops: int = 10):
     for _ in range(noops):
         machine.apply_empty(machine.applied_index + 1, term, WALL_MS)
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     write_checkpoint(base, checkpoint)
     return base, decode_bookkeeping(base.data)

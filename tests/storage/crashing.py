@@ -139,7 +139,7 @@ def main(path, point, way):
             wal.note_end()
         if last % 30 == 0:
             checkpoint = LOG.apply(machine, last).freeze()
-            while machine.store.count(checkpoint):
+            while machine.store.key_count.count(checkpoint):
                 pass
             file = store.batch()
             for _ in checkpoint.build(file):

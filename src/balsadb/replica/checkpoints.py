@@ -54,7 +54,7 @@ class Checkpoints:
         Only a checkpoint reclaims the space of dropped records.
         """
         store = self._machine.store
-        much = DROPPED_WEIGHT * store.dropped_records >= self._options.checkpoint_keys_max
+        much = DROPPED_WEIGHT * store.buffer.dropped_records >= self._options.checkpoint_keys_max
         return self.wanted or (much and not store.checkpoints)  # never stall entries on a pending one
 
     @property
@@ -63,7 +63,7 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             self.urgent
-            or machine.store.cleared  # the cache evicts nothing until the clearing is on disk
+            or machine.store.buffer.cleared  # the cache evicts nothing until the clearing is on disk
             or machine.changed_keys >= options.checkpoint_keys_max
             or machine.changed_bytes >= options.checkpoint_bytes_max
             or self._log_due

@@ -142,7 +142,7 @@ class Executor:
             entry = handed[0]
             if not self._may_run(entry, effects):
                 break
-            if not store.complete and not self.prefetcher.serve_entries(handed, self._is_risky):
+            if not store.table.complete and not self.prefetcher.serve_entries(handed, self._is_risky):
                 break
             published = len(self._observed.messages)
             self.running = entry.index
@@ -317,7 +317,7 @@ class Executor:
             if self.answered_bytes >= self._apply_bytes_max:
                 effects.again = True  # replies count toward output limits only once the turn ends
                 return
-            if not store.complete and not self.prefetcher.serve_reads(due):
+            if not store.table.complete and not self.prefetcher.serve_reads(due):
                 return
             self.prefetcher.read_answered()
             request = due.popleft()

@@ -210,5 +210,5 @@ class Prefetcher:
         if len(keys) > self._options.prefetch_keys_max:
             keys = dict(list(keys.items())[: self._options.prefetch_keys_max])
         room = self._options.prefetch_bytes_max - self._bytes
-        self.under_way = self.wanted = Prefetch(keys, store.base, store.forgotten, room, None, slices)
+        self.under_way = self.wanted = Prefetch(keys, store.base, store.cache.evictions, room, None, slices)
         return False

@@ -146,11 +146,11 @@ class Machines:
             add_needs(needs)
             if not needs:
                 return
-            prefetch = Prefetch(needs, store.base, store.forgotten, room)
+            prefetch = Prefetch(needs, store.base, store.cache.evictions, room)
             records = read_rest(prefetch, [])
             sizes = sorted(len(record[0]) for record in records if record and not is_header(record))
             require(sum(sizes[:-KEYS_AT_ONCE]) <= PREFETCH_BYTES, "bounded prefetch", sum(sizes))
-            store.prefetched(prefetch.keys[: len(records)], records, store.forgotten)
+            store.prefetched(prefetch.keys[: len(records)], records, store.cache.evictions)
             room = prefetch.room
 
     def _check_usage(self, key: bytes, step: Step) -> None:
@@ -174,13 +174,13 @@ class Machines:
         self.cold.freeze()
         while store.checkpoints:
             checkpoint, batch = store.checkpoints[0], self._base.batch()
-            while store.count(checkpoint):
+            while store.key_count.count(checkpoint):
                 pass
             for _ in checkpoint.build(batch):
                 pass
             self._base.write(batch)
             store.written(checkpoint)
-        while store.trim():
+        while store.cache.trim():
             pass
 
     def _restart(self) -> None:

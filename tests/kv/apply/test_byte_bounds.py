@@ -67,7 +67,7 @@ def test_repeated_clearing_of_few_large_values_has_to_wait_for_memory():
             store.put(b"%d" % number, (value, turn, number))
         store.clear()
         assert store.discarded.leaving == (turn < 3)
-    while store.trim():
+    while store.cache.trim():
         pass
     assert store.discarded.bytes == 0
 

@@ -26,7 +26,7 @@ def base() -> MemoryBackend:
     ]
     machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands))
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     batch = base.batch()
     for _ in checkpoint.build(batch):
@@ -68,7 +68,7 @@ def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command)
         rounds += 1
         assert rounds < ROUNDS_MAX, names
         store = machine.store
-        store.prefetched(names, machine.store.base.get_many(names), store.forgotten)
+        store.prefetched(names, machine.store.base.get_many(names), store.cache.evictions)
     assert rounds >= 3
     read: list[bytes] = []
     get = machine.store.base.get
@@ -93,7 +93,7 @@ def test_pages_of_many_elements_are_read_together(base):
     while names := machine.cold_keys_of([[b"HMGET", b"h", *fields]]):
         rounds.append(len(set(names)))
         store = machine.store
-        store.prefetched(names, machine.store.base.get_many(names), store.forgotten)
+        store.prefetched(names, machine.store.base.get_many(names), store.cache.evictions)
     assert len(rounds) <= 3
     assert rounds[-1] == len(fields)
 
@@ -122,6 +122,6 @@ def test_a_script_that_is_only_tried_out_is_not_kept(base):
     before = machine.digest()
     argv = [b"EVAL", b"return redis.call('HGET', KEYS[1], 'f0000001')", b"1", b"h"]
     while names := machine.cold_keys_of([argv]):
-        machine.store.prefetched(names, machine.store.base.get_many(names), machine.store.forgotten)
+        machine.store.prefetched(names, machine.store.base.get_many(names), machine.store.cache.evictions)
     assert machine.digest() == before
     assert len(machine._space.scripts) == 0

@@ -46,7 +46,7 @@ def write_checkpoints(machine: StateMachine) -> None:
     store = machine.store
     while store.checkpoints:
         checkpoint = store.checkpoints[0]
-        while store.count(checkpoint):
+        while store.key_count.count(checkpoint):
             pass
         write(store.base, checkpoint)
         store.written(checkpoint)

@@ -24,7 +24,7 @@ def write_all(machine: StateMachine, base: MemoryBackend) -> None:
     store = machine.store
     while store.checkpoints:
         checkpoint = store.checkpoints[0]
-        while store.count(checkpoint):
+        while store.key_count.count(checkpoint):
             pass
         write(base, checkpoint)
         store.written(checkpoint)

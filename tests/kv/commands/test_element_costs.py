@@ -44,7 +44,7 @@ def filled(kind: str, elements: int) -> list[bytes]:
 def write_checkpoint(machine: StateMachine, base: MemoryBackend) -> MemoryBatch:
     """Write what has changed, and return it."""
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     batch = base.batch()
     for _ in checkpoint.build(batch):
@@ -102,7 +102,7 @@ def test_one_changed_element_writes_patches_of_a_leaf_and_of_the_branches_above(
 def test_a_whole_collection_goes_in_a_few_steps(command: str) -> None:
     machine, base = opened("set", MANY)
     assert machine.apply_commands(2, 1, 2, encode_batch(1, 1, 2, [command.encode().split()])).ran
-    assert machine.store.changed_keys <= 2
+    assert len(machine.store.buffer.changes) <= 2
     batch = write_checkpoint(machine, base)
     assert len(batch.changes) <= 2
     assert batch.cleared or len(batch.dropped) <= 1
@@ -121,7 +121,7 @@ def test_the_memory_of_a_flushed_collection_comes_back_in_small_steps() -> None:
     more = True
     while more:
         before = store.discarded.keys
-        more = store.trim()
+        more = store.cache.trim()
         steps.append(before - store.discarded.keys)
     assert sum(steps) > MANY // LEAF_ITEMS
     assert max(steps) <= SLICE_KEYS // PAGE_WORK + 1

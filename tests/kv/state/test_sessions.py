@@ -64,7 +64,7 @@ def reborn(machine: StateMachine, base: MemoryBackend | None = None) -> StateMac
     """The machine that a start makes of a checkpoint of this one."""
     base = MemoryBackend() if base is None else base
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     write(base, checkpoint)
     machine.store.written(checkpoint)
@@ -429,7 +429,7 @@ class TestCheckpoints:
         timed.do(f"ONCE {id} 2 2 INCR k")
         timed.do(f"SESSION CLOSE {id}")
         base = MemoryBackend()
-        while timed.machine.store.count(checkpoint):
+        while timed.machine.store.key_count.count(checkpoint):
             pass
         write(base, checkpoint)
         assert StateMachine([1], base, decode_bookkeeping(base.data)).digest() == digest
@@ -482,7 +482,7 @@ class TestColdKeys:
     )
     def test_a_command_in_a_session_names_its_keys(self, commands, keys):
         machine = StateMachine([1])
-        machine.store.complete = False  # as if something were on the disk
+        machine.store.table.complete = False  # as if something were on the disk
         assert cold_names(machine._space, [words(command) for command in commands]) == keys
 
 

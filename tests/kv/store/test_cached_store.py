@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from balsadb.errors import InvariantError
-from balsadb.kv.store import cached_store, expiry_index
+from balsadb.kv.store import expiry_index, key_count, read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.records import encode_record
@@ -33,7 +33,7 @@ class Watched(MemoryBackend):
 def written(store, base) -> None:
     """Bring everything to the base."""
     checkpoint = store.freeze(bookkeeping(1))
-    while store.count(checkpoint):
+    while store.key_count.count(checkpoint):
         pass
     write(base, checkpoint)
     store.written(checkpoint)
@@ -57,7 +57,7 @@ def store_over(base, cache_bytes: int = 1_000_000, **records: bytes) -> CachedSt
 @pytest.fixture
 def small_generations(monkeypatch):
     """What was read is forgotten in groups of a few records."""
-    monkeypatch.setattr(cached_store, "READ_GENERATION_BYTES", 700)
+    monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 700)
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
     monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
 
@@ -94,21 +94,21 @@ def test_keys_set_blindly_are_counted_when_their_checkpoint_is_built_and_every_l
     store.put(b"c", (b"y", 3, 0))
     second = store.freeze(bookkeeping(3))
     store.put(b"b", (b"z", 4, 0))
-    assert not store.count(first)
+    assert not store.key_count.count(first)
     assert (first.bookkeeping.keys, second.bookkeeping.keys) == (2, 3)
-    assert not store.count(second)
+    assert not store.key_count.count(second)
     assert (first.bookkeeping.keys, second.bookkeeping.keys) == (2, 3)
     assert len(store) == 3
 
 
 def test_counting_goes_by_slices(base, monkeypatch):
-    monkeypatch.setattr(cached_store, "COUNTED_KEYS", 2)
+    monkeypatch.setattr(key_count, "COUNTED_KEYS", 2)
     store = store_over(base, a=b"1", b=b"2", c=b"3")
     for key in (b"a", b"b", b"c", b"d", b"e"):
         store.put(key, (b"x", 2, 0))
     checkpoint = store.freeze(bookkeeping(2))
     looks = []
-    while store.count(checkpoint):
+    while store.key_count.count(checkpoint):
         looks.append(len(base.looks))
     assert looks == [2, 4]
     assert checkpoint.bookkeeping.keys == 5
@@ -134,15 +134,15 @@ def test_what_a_written_checkpoint_changed_stays_in_memory_as_long_as_it_fits(ba
 def test_a_few_keys_that_are_overwritten_for_ever_never_have_to_leave_memory(base):
     """Their former records fill it, which are of no use."""
     keys = [b"%d" % number for number in range(100)]
-    store = CachedStore(base, 0, 5 * len(keys) * cached_store.RECORD_MEMORY_BYTES)
+    store = CachedStore(base, 0, 5 * len(keys) * read_cache.RECORD_MEMORY_BYTES)
     for round in range(30):
         for position, key in enumerate(keys):
             store.put(key, (b"%d" % round, round, position))
         written(store, base)
-        while store.trim():
+        while store.cache.trim():
             pass
-        assert store._cached_keys <= cached_store.WASTE_FACTOR * len(keys)
-    assert store.complete
+        assert store.cache._queued_keys <= read_cache.STALE_FACTOR * len(keys)
+    assert store.table.complete
     store.remove(keys[0])
     base.looks.clear()
     assert [store.get(key) for key in keys] == [None, *((b"29", 29, position) for position in range(1, 100))]
@@ -158,7 +158,7 @@ def test_large_values_that_are_read_make_room_by_as_much_as_they_take(base):
     for number in range(20):
         base.records[b"large-%d" % number] = encode_record((b"x" * 1_000_000, 1, 0))
         store.get(b"large-%d" % number)
-        held = sum(len(record[0]) + cached_store.RECORD_MEMORY_BYTES for record in in_memory(store).values())
+        held = sum(len(record[0]) + read_cache.RECORD_MEMORY_BYTES for record in in_memory(store).values())
         assert held < 6_100_000
 
 
@@ -168,7 +168,7 @@ def test_without_room_a_written_checkpoint_is_forgotten_but_what_changed_since_i
     store.put(b"b", (b"1", 1, 1))
     first = store.freeze(bookkeeping(1))
     store.put(b"a", (b"2", 2, 0))
-    while store.count(first):
+    while store.key_count.count(first):
         pass
     write(base, first)
     store.written(first)
@@ -179,7 +179,7 @@ def test_without_room_a_written_checkpoint_is_forgotten_but_what_changed_since_i
 
 def test_what_lies_in_a_frozen_checkpoint_is_never_forgotten(base, monkeypatch):
     """The base does not have it yet: a look there would answer with the past."""
-    monkeypatch.setattr(cached_store, "READ_GENERATION_BYTES", 1)
+    monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 1)
     store = store_over(base, cache_bytes=0, a=b"old", b=b"old")
     store.put(b"a", (b"new", 2, 0))
     store.freeze(bookkeeping(2))
@@ -190,7 +190,7 @@ def test_what_lies_in_a_frozen_checkpoint_is_never_forgotten(base, monkeypatch):
 @pytest.mark.parametrize("frozen", [False, True])
 def test_a_removal_that_is_not_written_is_not_forgotten_with_an_earlier_one(base, monkeypatch, frozen):
     """Removals look alike; the base has the key, and a look there would bring it back."""
-    monkeypatch.setattr(cached_store, "READ_GENERATION_BYTES", 1)
+    monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 1)
     store = store_over(base, cache_bytes=700, k=b"old")
     assert store.get(b"k") is not None
     store.remove(b"k")
@@ -289,21 +289,21 @@ def test_a_record_stays_as_it_was_read_when_its_key_is_set_again(base):
 def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_checkpoint(base):
     store = CachedStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
-    first = store._part(b"a")[b"a"]
+    first = store.table.shard(b"a")[b"a"]
     store.put(b"a", (b"2", 2, 0))
-    assert store._part(b"a")[b"a"] is store._changes[b"a"] is first
+    assert store.table.shard(b"a")[b"a"] is store.buffer.changes[b"a"] is first
     store.freeze(bookkeeping(1))
     store.put(b"a", (b"3", 3, 0))
-    assert store._part(b"a")[b"a"] is store._changes[b"a"] is not first
+    assert store.table.shard(b"a")[b"a"] is store.buffer.changes[b"a"] is not first
 
 
 def test_the_size_of_a_checkpoint_counts_every_write_to_it(base):
     store = CachedStore(base, 0, 1_000)
     for _ in range(3):
         store.put(b"key", (b"value", 1, 0))
-    assert store.changed_bytes == 24
+    assert store.buffer.changed_bytes == 24
     store.remove(b"key")
-    assert store.changed_bytes == 27
+    assert store.buffer.changed_bytes == 27
     assert store.freeze(bookkeeping(1)).size == 27
 
 
@@ -325,7 +325,12 @@ def test_another_base_takes_the_place_of_everything(base):
     other = Watched()
     store_over(other, z=b"26")
     store.restore(other, 1)
-    assert (len(store), store.changed_keys, store.changed_bytes, list(store.checkpoints)) == (1, 0, 0, [])
+    assert (len(store), len(store.buffer.changes), store.buffer.changed_bytes, list(store.checkpoints)) == (
+        1,
+        0,
+        0,
+        [],
+    )
     assert list(store.sorted_items()) == [(b"z", (b"26", 1, 0))]
     assert [store.get(key) for key in (b"a", b"b", b"c")] == [None] * 3
     assert store.get(b"z") == (b"26", 1, 0)
@@ -334,10 +339,10 @@ def test_another_base_takes_the_place_of_everything(base):
 def test_a_record_that_was_read_before_a_newer_one_was_forgotten_is_not_believed(base):
     """Rule R5: a worker is slow; meanwhile the key gets a new record, which is written and forgotten."""
     store = store_over(base, 0, k=b"old")
-    before, read = store.forgotten, base.get_many([b"k"])
+    before, read = store.cache.evictions, base.get_many([b"k"])
     store.put(b"k", (b"new", 2, 0))
     written(store, base)
-    while store.trim():
+    while store.cache.trim():
         pass
     store.prefetched([b"k"], read, before)
     assert store.get(b"k") == (b"new", 2, 0)
@@ -345,27 +350,27 @@ def test_a_record_that_was_read_before_a_newer_one_was_forgotten_is_not_believed
 
 def test_what_was_read_ahead_does_not_push_out_what_is_newer_than_its_own_rest(base):
     """The second of the two keys is forgotten while the first, which is large, is taken."""
-    store = store_over(base, large=b"x" * cached_store.READ_GENERATION_BYTES, key=b"old")
-    keys, before = [b"large", b"key"], store.forgotten
+    store = store_over(base, large=b"x" * read_cache.READ_GROUP_BYTES, key=b"old")
+    keys, before = [b"large", b"key"], store.cache.evictions
     read = base.get_many(keys)
     store.put(b"key", (b"new", 2, 0))
     written(store, base)
-    store._cache_bytes_max = 10_000
+    store.cache.bytes_max = 10_000
     store.prefetched(keys, read, before)
-    assert not store._cached
+    assert not store.cache._queue
     assert store.get(b"key") == (b"new", 2, 0)
 
 
 def test_what_was_read_before_the_base_knew_that_all_keys_were_taken_away_is_not_taken(base):
     store = store_over(base, key=b"old")
     store.clear()
-    store.prefetched([b"key"], base.get_many([b"key"]), store.forgotten)
+    store.prefetched([b"key"], base.get_many([b"key"]), store.cache.evictions)
     assert store.get(b"key") is None
 
 
 def test_an_absence_found_long_ago_does_not_hide_that_the_key_was_removed_lately(base, monkeypatch):
     """Both are None, so the old one takes the new one with it, in the middle of its group."""
-    monkeypatch.setattr(cached_store, "SLICE_KEYS", 2)
+    monkeypatch.setattr(read_cache, "SLICE_KEYS", 2)
     store = store_over(base, 0, a=b"a", b=b"b", c=b"c")
     assert store.get(b"key") is None
     store.put(b"key", (b"old", 2, 0))
@@ -375,11 +380,11 @@ def test_an_absence_found_long_ago_does_not_hide_that_the_key_was_removed_lately
         store.get(key)
     with monkeypatch.context() as patch:
         patch.setattr(
-            cached_store, "READ_GENERATION_BYTES", store._read_bytes + cached_store.RECORD_MEMORY_BYTES + 2
+            read_cache, "READ_GROUP_BYTES", store.cache._reading.size + read_cache.RECORD_MEMORY_BYTES + 2
         )
         store.get(b"c")
-    assert set(store._leaving) == {b"key", b"a"}
-    read, before = base.get_many([b"key"]), store.forgotten
+    assert set(store.cache._draining.cells) == {b"key", b"a"}
+    read, before = base.get_many([b"key"]), store.cache.evictions
     store.put(b"key", (b"new", 3, 0))
     store.remove(b"key")
     written(store, base)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.store import cached_store
+from balsadb.kv.store import read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -24,8 +24,9 @@ class History:
         self.random = random.Random(seed)
         choice = self.random.choice
         self.base = MemoryBackend()
-        self.store = CachedStore(self.base, 0, choice([600, 1_500, 3_000]))
-        self.store._present = ExistenceFilter(choice([0, 128, 4_096]))
+        self.store = CachedStore(
+            self.base, 0, choice([600, 1_500, 3_000]), ExistenceFilter(choice([0, 128, 4_096]))
+        )
         self.keys = [b"%d" % number for number in range(choice([4, 12, 40]))]
         self.clears = choice([0, 0, 1])
         self.model: dict[bytes, Any] = {}
@@ -38,7 +39,9 @@ class History:
 
     def run(self) -> None:
         steps = [self.put] * 25 + [self.get] * 7 + [self.remove] * 10 + [self.put_and_remove] * 5
-        steps += [self.clear] * self.clears + [self.store.trim] * 7 + [self.freeze] * 8 + [self.count] * 16
+        steps += (
+            [self.clear] * self.clears + [self.store.cache.trim] * 7 + [self.freeze] * 8 + [self.count] * 16
+        )
         steps += [self.write] * 8 + [self.read_ahead] * 4 + [self.change_what_is_being_read] * 3
         steps += [self.count_all, self.catch_up]
         for _ in range(STEPS):
@@ -53,7 +56,7 @@ class History:
         key = key or self.key()
         self.revision += 1
         if not self.store.is_resident(key):
-            self.seen["marked" if key in self.store._present else "blind"] += 1
+            self.seen["marked" if key in self.store._on_disk else "blind"] += 1
         self.model[key] = (b"v" * self.random.choice([1, 50, 900]), self.revision, 0)
         self.store.put(key, self.model[key])
 
@@ -86,16 +89,16 @@ class History:
     def count(self) -> None:
         """A worker counts some keys of the oldest checkpoint, and tells later."""
         if self.counting is not None:
-            self.store.counted(*self.counting)
+            self.store.key_count.counted(*self.counting)
             self.counting = None
-        elif self.frozen and (keys := self.store.uncounted(self.store.checkpoints[0])):
+        elif self.frozen and (keys := self.store.key_count.uncounted(self.store.checkpoints[0])):
             self.counting = (self.store.checkpoints[0], keys, self.base.count_present(keys))
 
     def write(self) -> None:
         if not self.frozen or self.counting is not None:
             return
         checkpoint, held = self.store.checkpoints[0], self.frozen.pop(0)
-        while self.store.count(checkpoint):
+        while self.store.key_count.count(checkpoint):
             pass
         write(self.base, checkpoint)
         self.store.written(checkpoint)
@@ -107,10 +110,10 @@ class History:
         if self.ahead is not None:
             self.store.prefetched(*self.ahead)
             self.ahead = None
-        elif not self.store.complete:
+        elif not self.store.table.complete:
             cold = [key for key in self.keys if not self.store.is_resident(key)]
             keys = self.random.sample(cold, min(len(cold), self.random.choice([1, 12])))
-            self.ahead = (keys, self.base.get_many(keys), self.store.forgotten)
+            self.ahead = (keys, self.base.get_many(keys), self.store.cache.evictions)
 
     def change_what_is_being_read(self) -> None:
         """A key gets a new record, which is written, while a worker has the old one."""
@@ -129,23 +132,21 @@ class History:
 
     def check(self) -> None:
         store, model = self.store, self.model
-        self.seen["leaving"] += bool(store._leaving)
+        self.seen["leaving"] += bool(store.cache._draining.cells)
         for key, record in in_memory(store).items():
             assert record == model.get(key)
         for key in self.keys:
-            if not store.is_resident(key) and key in store._present:
+            if not store.is_resident(key) and key in store._on_disk:
                 assert key in self.base.records
 
 
 @pytest.mark.long
 def test_memory_and_marks_are_right_after_every_step_of_random_histories(monkeypatch):
-    monkeypatch.setattr(cached_store, "SLICE_KEYS", 5)
-    monkeypatch.setattr(cached_store, "RECORD_MEMORY_BYTES", 100)
+    monkeypatch.setattr(read_cache, "SLICE_KEYS", 5)
+    monkeypatch.setattr(read_cache, "RECORD_MEMORY_BYTES", 100)
     seen: Counter[str] = Counter()
     for seed in range(150):
-        monkeypatch.setattr(
-            cached_store, "READ_GENERATION_BYTES", random.Random(seed).choice([1, 300, 1_000])
-        )
+        monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", random.Random(seed).choice([1, 300, 1_000]))
         history = History(seed)
         history.run()
         seen += history.seen

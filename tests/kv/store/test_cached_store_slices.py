@@ -7,10 +7,11 @@ import gc
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.store import cached_store, lazy_free
-from balsadb.kv.store.cached_store import COUNTED_KEYS, CachedStore
+from balsadb.kv.store import cached_store, lazy_free, read_cache, record_table
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.key_count import COUNTED_KEYS
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from kv.delta_model import in_memory
@@ -46,7 +47,7 @@ def test_a_large_checkpoint_is_forgotten_a_slice_at_a_time():
     set_keys(store, 1)
     write(store, base, store.freeze(bookkeeping(1)))
     left = [known(store)]
-    while store.trim():
+    while store.cache.trim():
         left.append(known(store))
     assert left == [KEYS - SLICE_KEYS * (slices + 1) for slices in range(len(left))]
     assert known(store) == 0
@@ -59,7 +60,7 @@ def test_what_changes_while_a_checkpoint_is_being_forgotten_stays():
     set_keys(store, 1)
     write(store, base, store.freeze(bookkeeping(1)))
     set_keys(store, 2)
-    while store.trim():
+    while store.cache.trim():
         pass
     assert known(store) == KEYS
     assert store.get(b"key:7") == (b"v", 2, 0)
@@ -72,7 +73,7 @@ def test_a_new_base_is_not_mixed_with_what_was_still_to_be_forgotten():
     write(store, base, store.freeze(bookkeeping(1)))
     store.restore(MemoryBackend(), 0)
     set_keys(store, 2)
-    while store.trim():
+    while store.cache.trim():
         pass
     assert known(store) == KEYS
 
@@ -92,8 +93,8 @@ def overwritten_blindly() -> tuple[CachedStore, Checkpoint, MemoryBackend]:
 def test_keys_that_were_looked_up_elsewhere_are_counted_once():
     store, checkpoint, base = overwritten_blindly()
     slices = 0
-    while keys := store.uncounted(checkpoint):
-        store.counted(checkpoint, keys, base.count_present(keys))
+    while keys := store.key_count.uncounted(checkpoint):
+        store.key_count.counted(checkpoint, keys, base.count_present(keys))
         slices += 1
     assert slices == KEYS // COUNTED_KEYS
     assert checkpoint.bookkeeping.keys == len(store) == KEYS
@@ -101,10 +102,10 @@ def test_keys_that_were_looked_up_elsewhere_are_counted_once():
 
 def test_keys_that_were_counted_meanwhile_are_not_counted_again():
     store, checkpoint, base = overwritten_blindly()
-    keys = store.uncounted(checkpoint)
+    keys = store.key_count.uncounted(checkpoint)
     present = base.count_present(keys)
     assert len(store) == KEYS
-    store.counted(checkpoint, keys, present)
+    store.key_count.counted(checkpoint, keys, present)
     assert checkpoint.bookkeeping.keys == len(store) == KEYS
 
 
@@ -119,7 +120,7 @@ def test_reading_alone_keeps_memory_within_the_bound():
     store = CachedStore(base, len(keys), 0)
     for start in range(0, len(keys), 4 * SLICE_KEYS):
         some = keys[start : start + 4 * SLICE_KEYS]
-        store.prefetched(some, base.get_many(some), store.forgotten)
+        store.prefetched(some, base.get_many(some), store.cache.evictions)
         assert sum(map(store.is_resident, keys)) <= SLICE_KEYS
     for key in keys:
         store.get(key)
@@ -139,14 +140,14 @@ def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoi
     write(store, base, store.freeze(bookkeeping(1)))
     store.clear()
     store.put(b"after", (b"v", 2, 0))
-    assert (store.changed_keys, len(store), store.get(b"key:7")) == (1, 1, None)
+    assert (len(store.buffer.changes), len(store), store.get(b"key:7")) == (1, 1, None)
     checkpoint = store.freeze(bookkeeping(2))
     assert (len(checkpoint.changes), len(checkpoint.hints), checkpoint.cleared) == (1, 0, True)
     write(store, base, checkpoint)
     assert list(base.records) == [b"after"]
     assert base.hint_set == set()
     assert checkpoint.bookkeeping.keys == 1
-    while store.trim():
+    while store.cache.trim():
         pass
     assert store.get(b"key:7") is None
 
@@ -157,8 +158,8 @@ def test_keys_that_a_checkpoint_counts_late_don_t_count_after_all_were_removed()
     store.clear()
     store.put(b"after", (b"v", 3, 0))
     later = store.freeze(bookkeeping(3))
-    while keys := store.uncounted(checkpoint):
-        store.counted(checkpoint, keys, base.count_present(keys))
+    while keys := store.key_count.uncounted(checkpoint):
+        store.key_count.counted(checkpoint, keys, base.count_present(keys))
     assert (checkpoint.bookkeeping.keys, later.bookkeeping.keys, len(store)) == (KEYS, 1, 1)
     write(store, base, checkpoint)
     assert store.get(b"key:7") is None
@@ -168,17 +169,17 @@ def test_keys_that_a_checkpoint_counts_late_don_t_count_after_all_were_removed()
 
 def test_memory_grows_in_small_steps_however_much_there_is(monkeypatch):
     """A dict of three million keys stood still for longer than an election timeout when it grew."""
-    monkeypatch.setattr(cached_store, "PART_KEYS", 32)
+    monkeypatch.setattr(record_table, "SHARD_KEYS", 32)
     keys = [b"key:%d" % number for number in range(32_000)]
-    store = CachedStore(MemoryBackend(), 0, len(keys) * cached_store.RECORD_MEMORY_BYTES)
+    store = CachedStore(MemoryBackend(), 0, len(keys) * read_cache.RECORD_MEMORY_BYTES)
     for number, key in enumerate(keys, 1):
         store.put(key, (b"", number, 0))
     assert len(in_memory(store)) == len(keys)
-    assert max(map(len, store._parts)) < 3 * cached_store.PART_KEYS
+    assert max(map(len, store.table.shards)) < 3 * record_table.SHARD_KEYS
 
 
 def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
-    monkeypatch.setattr(cached_store, "PART_KEYS", 32)
+    monkeypatch.setattr(record_table, "SHARD_KEYS", 32)
     monkeypatch.setattr(lazy_free, "WHOLE_KEYS", 64)
     store = CachedStore(MemoryBackend(), 0, 1_000_000)
     for number in range(3 * SLICE_KEYS):
@@ -186,7 +187,7 @@ def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
     store.restore(MemoryBackend(), 0)
     assert not in_memory(store)
     slices = 1
-    while store.trim():
+    while store.cache.trim():
         slices += 1
     assert slices >= 6  # each key is in memory and among the changes
     assert not store.discarded.groups
@@ -194,10 +195,10 @@ def test_what_another_base_has_replaced_leaves_memory_in_slices(monkeypatch):
 
 def test_a_flush_replaces_a_bounded_number_of_parts_however_large_memory_is():
     store = CachedStore(MemoryBackend(), 0, 64 * 2**30)
-    for number in range(3 * cached_store.PARTS_MAX):
+    for number in range(3 * record_table.SHARDS_MAX):
         store.put(b"%d" % number, (b"", number, 0))
     store.clear()
-    assert len(store.discarded.groups) <= cached_store.PARTS_MAX + 1
+    assert len(store.discarded.groups) <= record_table.SHARDS_MAX + 1
 
 
 def test_a_thousand_times_nothing_leaves_nothing_behind():
@@ -218,7 +219,7 @@ def test_repeated_clearing_of_all_keys_has_to_wait_for_memory(monkeypatch):
             store.put(b"%d" % number, (b"", turn, number))
         store.clear()
         assert store.discarded.leaving == (turn < 3)
-    while store.trim():
+    while store.cache.trim():
         pass
     assert (store.discarded.keys, store.discarded.leaving) == (0, False)
 
@@ -226,10 +227,10 @@ def test_repeated_clearing_of_all_keys_has_to_wait_for_memory(monkeypatch):
 def test_the_collector_of_garbage_knows_all_of_memory_before_there_is_a_record():
     """Else a server can't tell it to spare what is there, and a million records would be searched."""
     store = CachedStore(MemoryBackend(), 0, 1_000_000)
-    assert all(map(gc.is_tracked, store._parts))
+    assert all(map(gc.is_tracked, store.table.shards))
     store.put(b"a", (b"", 1, 0))
     store.clear()
-    assert all(map(gc.is_tracked, store._parts))
+    assert all(map(gc.is_tracked, store.table.shards))
 
 
 def test_a_slice_is_short_work_when_the_keys_of_a_checkpoint_have_changed_again():

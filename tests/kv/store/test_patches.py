@@ -49,7 +49,7 @@ class Node:
 
     def step(self) -> None:
         checkpoint, batch, slices = self.under_way[0]
-        if not self.machine.store.count(checkpoint) and next(slices, batch) is batch:
+        if not self.machine.store.key_count.count(checkpoint) and next(slices, batch) is batch:
             self.under_way.popleft()
             self.base.write(batch)
             self.machine.store.written(checkpoint)
@@ -159,10 +159,10 @@ def test_pages_that_wait_for_a_checkpoint_take_the_place_of_others_in_memory() -
     node = with_hash(PATCHED_SHARE_MAX * PATCHED_SHARE_BYTES)
     store = node.machine.store
     apply(node.machine, *[[b"HSET", b"key", member(n), VALUE] for n in range(0, ELEMENTS, 100)])
-    assert store.changed_bytes < ELEMENTS // 100 * NODE_BYTES / 4
-    store._cache_bytes_max = store.cached_bytes + 1
-    store.trim()
-    assert not store.complete
+    assert store.buffer.changed_bytes < ELEMENTS // 100 * NODE_BYTES / 4
+    store.cache.bytes_max = store.cache.cached_bytes + 1
+    store.cache.trim()
+    assert not store.table.complete
 
 
 def test_pages_that_are_written_whole_count_in_full_towards_a_checkpoint() -> None:

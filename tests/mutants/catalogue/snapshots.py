@@ -167,7 +167,7 @@ SNAPSHOTS = (
         "a record that was read before it was forgotten is believed",
         "R5",
         "kv/store/test_cached_store.py",
-        ("kv.store.cached_store:CachedStore.prefetched", "forgotten != self.forgotten", "False"),
+        ("kv.store.cached_store:CachedStore.prefetched", "evictions != cache.evictions", "False"),
     ),
     scripted(
         "a record that was read ahead is believed whose key left memory for those before it",
@@ -176,20 +176,20 @@ SNAPSHOTS = (
         (
             "kv.store.cached_store:CachedStore.prefetched",
             "for key, record in missing:",
-            "for key, record in (found for found in zip(keys, records) if found[0] not in resident):",
+            "for key, record in (one for one in zip(keys, records) if one[0] not in table.shard(one[0])):",
         ),
     ),
     scripted(
         "a key is taken for present that was removed while a group with its absence was being forgotten",
         "R5",
         "kv/store/test_cached_store.py",
-        ("kv.store.cached_store:CachedStore._forget", "lately = True", "pass"),
+        ("kv.store.read_cache:ReadCache._drain", "evicted_absence = True", "pass"),
     ),
     scripted(
         "a checkpoint that is being written changes with its keys",
         "C1",
         "kv/store/test_cached_store.py",
-        ("kv.store.cached_store:CachedStore.write", "former.epoch == self._epoch", "former is not _MISSING"),
+        ("kv.store.cached_store:CachedStore.write", "former.epoch == buffer.epoch", "former is not _MISSING"),
     ),
     scripted(
         "a key that was removed is still known to be on disk",

@@ -89,7 +89,7 @@ def state(path, *checkpoints: int) -> StateStore:
 
 def go_on(store: StateStore, machine: StateMachine, index: int) -> None:
     checkpoint = LOG.apply(machine, index).freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     write(store, checkpoint)
     machine.store.written(checkpoint)

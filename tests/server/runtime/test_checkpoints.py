@@ -9,8 +9,8 @@ import pytest
 
 from balsadb.errors import StorageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store import cached_store, lazy_free
 from balsadb.kv.store import checkpoint as checkpoint_module
+from balsadb.kv.store import lazy_free, read_cache
 from balsadb.server.runtime import checkpoints as checkpoints_module
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.storage.state.rocksdb import StateStore
@@ -257,7 +257,7 @@ def test_stopping_finishes_the_write_under_way_and_begins_no_other(tmp_path):
 @pytest.mark.long
 def test_no_checkpoint_waits_until_what_was_flushed_has_left_memory(tmp_path, monkeypatch):
     """After a FLUSHALL of three million keys no client got an answer for seconds."""
-    monkeypatch.setattr(cached_store, "SLICE_KEYS", 2)
+    monkeypatch.setattr(read_cache, "SLICE_KEYS", 2)
     monkeypatch.setattr(lazy_free, "WHOLE_KEYS", 2)
     spared: list[int] = []
     monkeypatch.setattr(checkpoints_module, "leaves_garbage", lambda loop: False)

@@ -53,7 +53,7 @@ for index in (10, 35, 36, 80):
     checkpoint = log.apply(machine, index).freeze()
     log.apply(machine, index + 15 if index == 80 else index)  # applying goes on while a checkpoint is written
     last = index == 80
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     batch = store.batch()
     slices = checkpoint.build(batch)
@@ -131,7 +131,7 @@ def end():
 threading.Thread(target=end, daemon=True).start()
 while True:
     checkpoint = log.apply(machine, min(machine.applied_index + 1, 120)).freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     batch = store.batch()
     for _ in checkpoint.build(batch):

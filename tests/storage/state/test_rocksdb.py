@@ -17,7 +17,7 @@ from rocksdict import WriteBatch
 
 from balsadb.errors import DataError, StorageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store import cached_store, expiry_index
+from balsadb.kv.store import expiry_index, read_cache
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
@@ -166,7 +166,7 @@ def test_damage_is_never_taken_for_an_absent_key(path):
 
 
 def test_any_history_over_either_base_is_answered_as_by_one_dict(backend, monkeypatch):
-    monkeypatch.setattr(cached_store, "READ_GENERATION_BYTES", 700)
+    monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 700)
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
     monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
 
@@ -181,7 +181,7 @@ def test_a_machine_starts_from_any_checkpoint_and_goes_on_as_if_it_had_never_sto
     for index in (1, 13, 14, 40):
         LOG.apply(machine, index).freeze()
         checkpoint = machine.store.checkpoints[0]
-        while machine.store.count(checkpoint):
+        while machine.store.key_count.count(checkpoint):
             pass
         write(base, checkpoint)
         machine.store.written(checkpoint)

@@ -31,7 +31,7 @@ def small_pieces(monkeypatch):
 
 def checkpoint_to(store: StateStore, machine: StateMachine, index: int) -> None:
     checkpoint = LOG.apply(machine, index).freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     write(store, checkpoint)
     machine.store.written(checkpoint)

@@ -97,7 +97,7 @@ class Life:
         self, wal: Wal, machine: StateMachine, store: StateStore, index: int, *, compact: bool
     ) -> None:
         checkpoint = LOG.apply(machine, index).freeze()
-        while machine.store.count(checkpoint):
+        while machine.store.key_count.count(checkpoint):
             pass
         batch = store.batch()
         for _ in checkpoint.build(batch):

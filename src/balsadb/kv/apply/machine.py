@@ -269,12 +269,12 @@ class StateMachine:
     @property
     def changed_keys(self) -> int:
         """Keys and sessions that changed since the newest checkpoint."""
-        return self.store.changed_keys + self.sessions.changed
+        return len(self.store.buffer.changes) + self.sessions.changed
 
     @property
     def changed_bytes(self) -> int:
         """Bytes of keys, values and sessions written since the newest checkpoint."""
-        return self.store.changed_bytes + self.sessions.changed_bytes
+        return self.store.buffer.changed_bytes + self.sessions.changed_bytes
 
     @property
     def level(self) -> int:
@@ -297,19 +297,19 @@ class StateMachine:
 
     @property
     def keys_about(self) -> int:
-        """An estimate of the number of keys that needs no disk read (`CachedStore.keys_about`)."""
-        return self.store.keys_about - sum(self._space.databases.pages)
+        """An estimate of the number of keys that needs no disk read (`KeyCount.estimate`)."""
+        return self.store.key_count.estimate - sum(self._space.databases.pages)
 
     @property
     def keys_by_database(self) -> tuple[int, ...]:
         """The estimated number of keys in each database."""
-        records, databases = self.store.keys_about, self._space.databases
+        records, databases = self.store.key_count.estimate, self._space.databases
         return tuple([databases.size(database, records) for database in range(DATABASES)])
 
     @property
     def keys_by_type(self) -> dict[str, int]:
         """The estimated number of keys of each type."""
-        return self._space.databases.by_type(self.store.keys_about)
+        return self._space.databases.by_type(self.store.key_count.estimate)
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in their order."""
@@ -475,7 +475,7 @@ class StateMachine:
 
     def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
         """Return the key ranges, as start and count, that scans need prefetched; none if all is cached."""
-        if self.store.complete:
+        if self.store.table.complete:
             return []
         return [found for argv in commands if (found := place(argv, self._space)) is not None]
 

@@ -87,7 +87,7 @@ def cold_names(
     They are added to `needs` too.
     """
     found: list[bytes] = []
-    if space.store.complete:
+    if space.store.table.complete:
         return found
     for argv in commands:
         try:

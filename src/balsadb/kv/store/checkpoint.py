@@ -114,12 +114,12 @@ class Checkpoint:
         "changes",
         "cleared",
         "dropped",
-        "held_bytes",
         "hints",
         "layer",
+        "needs_fingerprints",
+        "pinned_bytes",
         "sessions",
         "size",
-        "unmarked",
     )
 
     def __init__(
@@ -130,7 +130,7 @@ class Checkpoint:
         size: int,
         hints: dict[bytes, bool] | None = None,
         cleared: bool = False,
-        unmarked: bool = False,
+        needs_fingerprints: bool = False,
         dropped: list[Range] | None = None,
     ) -> None:
         self.bookkeeping = bookkeeping
@@ -143,13 +143,13 @@ class Checkpoint:
         """Blind writes: keys that were counted as new without checking whether they existed on disk."""
         self.size = size
         """Bytes of keys and values written. Includes overwritten values until `build` recomputes it."""
-        self.held_bytes = 0
+        self.pinned_bytes = 0
         """Memory that the checkpoint's pages pin until it is written, beyond `size`."""
         self.hints = hints or {}
         """Expiry entries that were added (True) or deleted (False)."""
         self.cleared = cleared
         """True if all keys and expiry entries were deleted before `changes` were made (rule S5)."""
-        self.unmarked = unmarked
+        self.needs_fingerprints = needs_fingerprints
         """True if some of the keys may not have been added to the `ExistenceFilter` yet."""
         self.dropped = dropped or []
         """Ranges of storage keys to delete (`CachedStore.drop`)."""
@@ -163,7 +163,7 @@ class Checkpoint:
 
     def build(self, batch: Batch) -> Iterator[None]:
         """Fill a batch, yielding after each step. Call it once, after all blind writes are counted
-        (`CachedStore.count`)."""
+        (`KeyCount.count`)."""
         if self.cleared:
             batch.clear()
         changes = self.changes

@@ -138,7 +138,7 @@ class RecordSpace:
     def count_whole(self, page: Page) -> None:
         """Account for a page that the next checkpoint must write in full instead of as a patch."""
         if self._direct is not None:
-            self._direct.changed_bytes += page.size
+            self._direct.buffer.changed_bytes += page.size
 
     def bear(self) -> int:
         """Allocate an id for a collection that is getting its first page."""

@@ -146,11 +146,12 @@ class CheckpointWriter:
         if self._stopped:
             return
         store = self._replica.machine.store
-        changed, self._changed_keys = store.changed_keys - self._changed_keys, store.changed_keys
+        buffered = len(store.buffer.changes)
+        changed, self._changed_keys = buffered - self._changed_keys, buffered
         slices = changed // KEYS_A_SLICE if len(self._queue) > 1 else 0
         try:
             for _ in range(max(1, min(slices, SLICES_MAX))):
-                more = store.trim()
+                more = store.cache.trim()
                 if self._queue and (not more or store.discarded.leaving):
                     self._step_checkpoint(store, self._queue[0])
                 elif not more:
@@ -166,7 +167,7 @@ class CheckpointWriter:
     def _step_checkpoint(self, store: CachedStore, checkpoint: Checkpoint) -> None:
         self._checkpoint_began = self._checkpoint_began or self._loop.time()
         if self._slices is None:
-            if keys := store.uncounted(checkpoint):
+            if keys := store.key_count.uncounted(checkpoint):
                 self._work(partial(self.store.count_present, keys), partial(self._counted, checkpoint, keys))
             else:
                 state: Any = self.store  # the simulator has one with batches of its own
@@ -195,7 +196,7 @@ class CheckpointWriter:
             stop_process(str(error))  # rule W4: nothing is acknowledged after it
 
     def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
-        self._replica.machine.store.counted(checkpoint, keys, present)
+        self._replica.machine.store.key_count.counted(checkpoint, keys, present)
         self._go_on()
 
     def _written(self, checkpoint: Checkpoint, written: int) -> None:

@@ -198,7 +198,7 @@ class Introspection:
             "clients.normal": parts.registry.buffers.total_bytes,
             "requests": parts.replica.requests.held_bytes,
             "records.changed": parts.replica.machine.changed_bytes,
-            "records.cached": store.cached_bytes,
+            "records.cached": store.cache.cached_bytes,
             **{shown: properties.get(name, 0) for name, shown in ROCKSDB_MEMORY.items()},
             "keys.count": parts.replica.machine.keys_about,
         }

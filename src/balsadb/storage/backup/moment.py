@@ -109,8 +109,8 @@ def _show(time_ms: Millis) -> str:
 def _write_changes(machine: StateMachine, state: StateStore) -> None:
     """Write all that the entries have changed, in one checkpoint."""
     checkpoint = machine.freeze()
-    while keys := machine.store.uncounted(checkpoint):
-        machine.store.counted(checkpoint, keys, state.count_present(keys))
+    while keys := machine.store.key_count.uncounted(checkpoint):
+        machine.store.key_count.counted(checkpoint, keys, state.count_present(keys))
     batch = state.batch()
     for _ in checkpoint.build(batch):
         pass

@@ -173,14 +173,14 @@ def _apply_some(
     for entry in entries:
         apply_stored(machine, entry, skips)
         full = machine.changed_keys >= CHECKPOINT_KEYS or machine.changed_bytes >= CHECKPOINT_BYTES
-        if full or machine.store.cleared:
+        if full or machine.store.buffer.cleared:
             _bring(machine, store)
 
 
 def _bring(machine: StateMachine, store: StateStore) -> None:
     """Write all changes since the last time."""
     checkpoint = machine.freeze()
-    while machine.store.count(checkpoint):
+    while machine.store.key_count.count(checkpoint):
         pass
     file = store.batch()
     for _ in checkpoint.build(file):

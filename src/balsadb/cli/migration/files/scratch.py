@@ -115,9 +115,9 @@ class Scratch:
         space.spent = _NO_BUDGET
         space.effects.clear()
         space.pass_time(1, False)
-        if records.changed_keys >= CHECKPOINT_KEYS or records.changed_bytes >= CHECKPOINT_BYTES:
+        if len(records.buffer.changes) >= CHECKPOINT_KEYS or records.buffer.changed_bytes >= CHECKPOINT_BYTES:
             self._write_checkpoint()
-        while records.trim():
+        while records.cache.trim():
             pass
 
     def tell_time(self) -> None:
@@ -128,7 +128,7 @@ class Scratch:
         records, index = self._store, self.space.index
         checkpoint = records.freeze(StateMetadata(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
         with _on_disk(self._state.path):
-            while records.count(checkpoint):
+            while records.key_count.count(checkpoint):
                 pass
             batch = self._state.batch()
             for _ in checkpoint.build(batch):

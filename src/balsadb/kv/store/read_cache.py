@@ -1,0 +1,212 @@
+"""Decides which records stay in memory although they are on disk.
+
+Such records are tracked in *groups*: the changes of one written checkpoint, or about 32 KiB of records that
+were read from disk. The groups form a FIFO queue, so a cache hit needs no bookkeeping. When the cache is over
+its budget, the oldest group is evicted.
+
+An overwritten record stays in its group as a stale entry. When half of all entries are stale, or fewer if the
+cache is over its budget, the oldest group is *compacted* instead: its live records go to the end of the
+queue. So a few keys that are overwritten forever need little memory and are never evicted.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
+from balsadb.kv.store.existence_filter import ExistenceFilter
+from balsadb.kv.store.headers import Headers
+from balsadb.kv.store.lazy_free import LazyFree
+from balsadb.kv.store.record_table import MISSING, RecordTable
+from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.store.write_buffer import WriteBuffer
+
+RECORD_MEMORY_BYTES: Final = 200
+"""Memory overhead of a record, excluding its key and value."""
+READ_GROUP_BYTES: Final = 1 << 15
+"""Size of a group of records that were read from disk. Such a group has fewer than `SLICE_KEYS` keys."""
+STALE_FACTOR: Final = 2
+"""Compaction starts when the groups have this many times as many entries as there are keys in memory."""
+OVER_BUDGET_STALE_FACTOR: Final = 1.25
+"""Replaces `STALE_FACTOR` when the cache is over its budget and would otherwise evict live keys."""
+
+
+class Group:
+    """Records that entered the cache together and leave it together."""
+
+    __slots__ = ("cells", "needs_fingerprints", "size")
+
+    def __init__(self, cells: dict[bytes, Cell | None], size: int, needs_fingerprints: bool) -> None:
+        self.cells = cells
+        """The cell that each key had then. An entry is stale if the table now has another one."""
+        self.size = size
+        """Memory of the records, including their overhead."""
+        self.needs_fingerprints = needs_fingerprints
+        """True if the keys must be added to the `ExistenceFilter` when they are evicted."""
+
+
+class ReadCache:
+    """Adds records from disk to the `RecordTable`, and evicts from it what the `WriteBuffer` doesn't need."""
+
+    def __init__(
+        self,
+        table: RecordTable,
+        buffer: WriteBuffer,
+        on_disk: ExistenceFilter,
+        discarded: LazyFree,
+        bytes_max: int,
+    ) -> None:
+        self._table = table
+        self._buffer = buffer
+        self._on_disk = on_disk
+        self._discarded = discarded
+        self.bytes_max = bytes_max
+        """The cache's memory budget."""
+        self.evictions = 0
+        """Changes whenever a recently written key may have left memory. A prefetch that started before such a
+        change may have read a stale record (rule R5)."""
+        self._start_empty()
+
+    def _start_empty(self) -> None:
+        self.headers = Headers()
+        """Headers of long records that are not in the table, until the record is read or written."""
+        self._reading = Group({}, 0, False)
+        """Collects the records that are read from disk, until it is large enough to join the queue."""
+        self._queue: deque[Group] = deque()
+        self._queued_bytes = 0
+        self._queued_keys = 0
+        self._draining = Group({}, 0, False)
+        """The rest of the group that is being evicted or compacted."""
+        self._survivors: Group | None = None
+        """Collects the live records of `_draining` during a compaction; None during an eviction."""
+
+    @property
+    def cached_bytes(self) -> int:
+        """Memory of the cached records, which are also on disk."""
+        return self._queued_bytes + self._reading.size
+
+    def discard_all(self) -> None:
+        """Empty the cache, and queue its groups to be freed later. The caller empties the table."""
+        for group in [self._draining, self._reading, *self._queue]:
+            self._discarded.add(group.cells)
+        if self._survivors is not None:
+            self._discarded.add(self._survivors.cells)
+        self._start_empty()
+
+    # ---------------------------------------------------------------- admission
+
+    def add(self, key: bytes, record: Record | None) -> Cell | None:
+        """Cache the result of a disk read for a key that is not in the table, and return its cell."""
+        cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)
+        group = self._reading
+        self._table.shard(key)[key] = group.cells[key] = cell
+        self._table.count += 1
+        self.headers.discard(key)
+        group.size += len(key) + (0 if cell is None else len(cell.value)) + RECORD_MEMORY_BYTES
+        # Checked after every record: a group with more keys than one `trim` evicts would let memory grow.
+        if group.size >= READ_GROUP_BYTES:
+            self._reading = Group({}, 0, False)
+            self._enqueue(group)
+            # Evict in proportion to its size, since one record may be larger than a thousand others.
+            for _ in range(0, group.size, READ_GROUP_BYTES):
+                if not self.trim():
+                    break
+        return cell
+
+    def add_written(self, checkpoint: Checkpoint) -> None:
+        """Make the records of a checkpoint evictable, now that it is on disk."""
+        size = checkpoint.size + len(checkpoint.changes) * RECORD_MEMORY_BYTES
+        self._enqueue(Group(checkpoint.changes, size, checkpoint.needs_fingerprints))
+        self.trim()
+
+    def _enqueue(self, group: Group) -> None:
+        self._queue.append(group)
+        self._queued_bytes += group.size
+        self._queued_keys += len(group.cells)
+
+    def _dequeued(self, group: Group) -> Group:
+        """Subtract a group that was taken from the queue from the totals, and return it."""
+        self._queued_bytes -= group.size
+        self._queued_keys -= len(group.cells)
+        return group
+
+    # ----------------------------------------------------------------- eviction
+
+    @property
+    def _over_budget(self) -> bool:
+        return self._queued_bytes > 0 and self._queued_bytes + self._buffer.pinned_bytes > self.bytes_max
+
+    @property
+    def _mostly_stale(self) -> bool:
+        factor = OVER_BUDGET_STALE_FACTOR if self._over_budget else STALE_FACTOR
+        return self._queued_keys > factor * self._table.count
+
+    def trim(self) -> bool:
+        """Do one step of freeing, compacting and evicting; tell whether there is more to do.
+
+        A step handles about `SLICE_KEYS` records, because evicting a large checkpoint takes milliseconds.
+        """
+        self._table.refill_spare()
+        left = self._discarded.give_back(SLICE_KEYS)
+        if self._buffer.pending_clears:
+            return bool(self._discarded.groups)
+        while left > 0 and (self._draining.cells or self._start_draining()):
+            count = min(left, len(self._draining.cells))
+            left -= count
+            self._drain(count)
+            survivors = self._survivors
+            if survivors is not None and survivors.cells and not self._draining.cells:
+                self._enqueue(survivors)
+                self._survivors = None
+        return bool(self._discarded.groups or self._draining.cells) or self._over_budget or self._mostly_stale
+
+    def _start_draining(self) -> bool:
+        """Start to compact or evict the oldest group; return False if neither is needed."""
+        compact = self._mostly_stale
+        if not compact and not self._over_budget:
+            return False
+        queue = self._queue
+        self._draining = self._dequeued(queue.popleft())
+        needs_fingerprints = self._draining.needs_fingerprints
+        if not compact:
+            self._survivors = None
+            self._table.complete = False
+            self.evictions += 1
+        elif (
+            queue and queue[-1].needs_fingerprints == needs_fingerprints and len(queue[-1].cells) < SLICE_KEYS
+        ):
+            # Extend the newest group, or compaction could leave a thousand groups of one key each.
+            self._survivors = self._dequeued(queue.pop())
+        else:
+            self._survivors = Group({}, 0, needs_fingerprints)
+        return True
+
+    def _drain(self, count: int) -> None:
+        """Process `count` entries of the draining group. A compaction evicts only cached absences."""
+        table, group, survivors, missing = self._table, self._draining, self._survivors, MISSING
+        unwritten = [self._buffer.changes, *(checkpoint.changes for checkpoint in self._buffer.checkpoints)]
+        evicted_absence = False
+        for _ in range(count):
+            key, cell = group.cells.popitem()
+            shard = table.shard(key)
+            if shard.get(key, missing) is not cell:
+                continue  # stale: the key's current cell belongs to a later group
+            if survivors is not None and cell is not None:
+                survivors.cells[key] = cell
+                survivors.size += len(key) + len(cell.value) + RECORD_MEMORY_BYTES
+                continue
+            for changes in unwritten:
+                if key in changes:
+                    break
+            else:
+                del shard[key]
+                table.count -= 1
+                if cell is None:
+                    # An old None is identical to the tombstone of a recent deletion, so this may be one.
+                    evicted_absence = True
+                    self._on_disk.discard(key)
+                elif group.needs_fingerprints:
+                    self._on_disk.add(key)
+        self.evictions += evicted_absence

@@ -1,0 +1,79 @@
+"""The hash table of all records in memory, written to disk or not.
+
+It is split into many dicts, the *shards*. A dict that grows rehashes all its keys at once. With three million
+keys that would stall the node for longer than an election timeout, and all nodes at the same log entry.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.lazy_free import LazyFree
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+SHARD_KEYS: Final = 4_096
+"""Keys per shard when the cache is full, or half as many. Such a shard is rehashed within a millisecond."""
+SHARDS_MIN: Final = 64
+"""Minimum number of shards. Unwritten keys stay in memory however small the cache is."""
+SHARDS_MAX: Final = 4_096
+"""Maximum number of shards, because FLUSHALL replaces them all. Above 3 GiB they exceed `SHARD_KEYS`."""
+SHARD_SHIFT: Final = 24
+"""A dict uses the low bits of a hash, so the bits from this one on select the shard."""
+
+MISSING: Final = Cell(b"", 0, 0, 0, 0)
+"""The default for shard lookups, compared by identity: the key is not in memory and may be on disk."""
+
+
+class RecordTable:
+    """Cells by storage key. None means that the key is known not to exist.
+
+    `CachedStore` and `ReadCache` modify the shards directly, to save a call, and keep `count` up to date.
+    """
+
+    def __init__(self, capacity: int) -> None:
+        """Create enough shards for about `capacity` keys."""
+        shards = max(SHARDS_MIN, min(SHARDS_MAX, 1 << (capacity // SHARD_KEYS).bit_length()))
+        self.shards = [_new_shard() for _ in range(shards)]
+        self.mask = shards - 1
+        self._spare = [_new_shard() for _ in range(shards)]
+        """Empty shards for the next FLUSHALL, which would take milliseconds to allocate them."""
+        self.count = 0
+        """Number of keys in all shards."""
+        self.complete = True
+        """True while every key is in memory, so that a miss needs no disk read."""
+
+    def shard(self, key: bytes) -> dict[bytes, Cell | None]:
+        """Return the shard that a key belongs to."""
+        hashed: i64 = hash(key)  # in compiled code, an `int` of this size would be allocated
+        mask: i64 = self.mask
+        return self.shards[hashed >> SHARD_SHIFT & mask]
+
+    def discard_all(self, discarded: LazyFree) -> None:
+        """Empty the table, and queue its records to be freed later."""
+        if self.count >= len(self.shards) == len(self._spare):
+            discarded.add_all(self.shards, self.count)
+            self.shards, self._spare = self._spare, []
+        elif self.count:  # replace only the shards in use: an entry may hold thousands of FLUSHALLs
+            for place, shard in enumerate(self.shards):
+                if shard:
+                    discarded.add(shard)
+                    self.shards[place] = _new_shard()
+        self.count = 0
+
+    def refill_spare(self) -> None:
+        """Allocate a few spare shards, if `discard_all` has used them up."""
+        if len(self._spare) < len(self.shards):
+            self._spare += [_new_shard() for _ in range(SHARDS_MIN)]
+
+
+def _new_shard() -> dict[bytes, Cell | None]:
+    """Return an empty dict that the garbage collector already tracks, so that `gc.freeze()` covers it.
+
+    CPython starts to track a dict only when a container is inserted.
+    """
+    shard: dict[bytes, Any] = {b"": []}
+    shard.clear()
+    return shard

@@ -1,0 +1,114 @@
+"""The changes that are not on disk yet: those since the last checkpoint, and the unwritten checkpoints."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING
+
+from balsadb.errors import InvariantError
+from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.changed_keys import Layer
+from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.metadata import StateMetadata
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+
+class WriteBuffer:
+    """The content of the next checkpoint, and a queue of frozen ones. Their keys are never evicted."""
+
+    def __init__(self) -> None:
+        self.checkpoints: deque[Checkpoint] = deque()
+        """Checkpoints that are frozen but not written yet, oldest first."""
+        self.pinned_bytes = 0
+        """Memory of all unwritten pages that `changed_bytes` and `Checkpoint.size` leave out."""
+        self.pending_clears = 0
+        """Number of unwritten checkpoints, including the next one, that delete all keys. While there is one,
+        the disk's content is obsolete: it must not be read, so nothing is evicted."""
+        self.epoch: i64 = 0
+        """Number of the next checkpoint. A cell of this epoch is in `changes` and may be overwritten."""
+        self._start_epoch()
+
+    def _start_epoch(self) -> None:
+        self.epoch += 1
+        self.changes: dict[bytes, Cell | None] = {}
+        """The keys changed since the last checkpoint; None for a deleted key."""
+        self._layer = Layer(self.changes)
+        self.blind: set[bytes] = set()
+        """Keys in `changes` that were counted as new without checking the disk (`kv.store.key_count`)."""
+        self.changed_bytes = 0
+        """Bytes of keys and values written since the last checkpoint."""
+        self.discarded_bytes = 0
+        """The part of `changed_bytes` that a FLUSHALL has already reported to `LazyFree`."""
+        self._epoch_pinned_bytes = 0
+        """The part of `pinned_bytes` that belongs to the next checkpoint."""
+        self.cleared = False
+        """True if all keys were deleted since the last checkpoint."""
+        self.dropped: list[Range] = []
+        """Ranges of storage keys deleted since the last checkpoint."""
+        self.dropped_records = 0
+        """Number of records deleted by range or by `clear` since the last checkpoint."""
+        self.needs_fingerprints = False
+        """True if some keys in `changes` may not have been added to the `ExistenceFilter`."""
+
+    def reset(self) -> None:
+        """Discard everything that is not written."""
+        self.checkpoints.clear()
+        self.pinned_bytes = self.pending_clears = 0
+        self._start_epoch()
+
+    def pin(self, size: int) -> None:
+        """Count `size` bytes of a changed page against the cache's budget instead of the checkpoint's."""
+        self.changed_bytes -= size
+        self._epoch_pinned_bytes += size
+        self.pinned_bytes += size
+
+    def clear(self) -> None:
+        """Drop the buffered changes, and make the next checkpoint delete all keys."""
+        self.changes, self.blind, self.dropped = {}, set(), []
+        self._layer = Layer(self.changes)
+        self.pending_clears += not self.cleared
+        self.cleared = self.needs_fingerprints = True
+
+    def freeze(self, metadata: StateMetadata, expiry_changes: dict[bytes, bool]) -> Checkpoint:
+        """Move the buffered changes into a new checkpoint, and queue it."""
+        checkpoint = Checkpoint(
+            metadata,
+            self.changes,
+            self.blind,
+            self.changed_bytes,
+            expiry_changes,
+            self.cleared,
+            self.needs_fingerprints,
+            self.dropped,
+        )
+        checkpoint.layer, checkpoint.pinned_bytes = self._layer, self._epoch_pinned_bytes
+        self.checkpoints.append(checkpoint)
+        self._start_epoch()
+        return checkpoint
+
+    def written(self, checkpoint: Checkpoint) -> None:
+        """Remove the oldest checkpoint from the queue, now that it is on disk."""
+        if not self.checkpoints or self.checkpoints[0] is not checkpoint:
+            raise InvariantError(f"the checkpoint at {checkpoint.index} is written and is not the oldest")
+        self.checkpoints.popleft()
+        self.pinned_bytes -= checkpoint.pinned_bytes
+        self.pending_clears -= checkpoint.cleared
+
+    def layers(self) -> list[Layer]:
+        """Return the unwritten changes since the last `clear`, oldest first."""
+        layers: list[Layer] = []
+        for checkpoint in self.checkpoints:
+            if checkpoint.cleared:
+                layers.clear()
+            layers.append(checkpoint.layer)
+        return [self._layer] if self.cleared else [*layers, self._layer]
+
+    def dropped_ranges(self) -> list[Range]:
+        """Return the ranges of storage keys that are deleted but may still be on disk."""
+        ranges: list[Range] = []
+        for checkpoint in self.checkpoints:
+            ranges = checkpoint.dropped if checkpoint.cleared else ranges + checkpoint.dropped
+        return self.dropped if self.cleared else ranges + self.dropped
