@@ -1,4 +1,4 @@
-"""How `backup` and `restore` end when they fail, hang or are stopped: they say that there is no result."""
+"""Makes `backup` and `restore` report clearly that there is no result when they fail, hang or are stopped."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ STALL_SECONDS_MIN: Final = 10.0
 
 @contextmanager
 def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]:
-    """Add the sentence `nothing` to whatever ends a command before it calls what this yields.
+    """Append the message `nothing` to any failure that occurs before the yielded callback is called.
 
-    A call that hangs for twice `seconds`, which no socket's timeout allows, ends the process. It can't clean
-    up on a disk that hangs, so that is left to the next run.
+    A call that hangs for twice `seconds`, longer than any socket timeout, exits the process. Cleanup is
+    impossible on a hung disk, so it is left to the next run.
     """
     done = threading.Event()
     limit = max(2 * seconds, STALL_SECONDS_MIN)

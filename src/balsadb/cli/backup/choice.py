@@ -1,7 +1,7 @@
 """Which of the backups in a directory or bucket `restore` takes.
 
-It takes the newest one of the only cluster there. Whenever that is in doubt or of no use, it stops and says
-which files the user may name: any other choice may lose data that is still there.
+It takes the newest one, provided that all are of one cluster. If that choice is ambiguous or unusable, it
+stops and lists the files that the user may name: any automatic fallback could lose data.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def show_saved(found: Sequence[Saved]) -> None:
 def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str | None) -> list[Saved]:
     """Return the backup to be restored and then the older ones, of those up to the time `at`."""
     labelled = [(one.label, one) for one in found if one.label]
-    # By the entry, since a clock may have been set back between two backups.
+    # Sort by log index, since a clock may have been set back between two backups.
     labelled.sort(key=lambda pair: (pair[0].entry, pair[0].created_ms), reverse=True)
     candidates = [one for label, one in labelled if moment is None or label.created_ms < moment.stop]
     for one in found:
@@ -54,7 +54,7 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
 
 
 def unsound(error: DataError, others: Sequence[Saved], role: str = "It is the newest backup") -> DataError:
-    """Return the error for a backup that is not sound, with the way to another one."""
+    """Return the error for a corrupt backup, with the alternatives that the user may name."""
     remedy = f"{error.remedy}. {role}, and no other is taken unless you name it.{_offer(others)}"
     return DataError(error.path, error.offset, error.problem, remedy)
 

@@ -1,4 +1,4 @@
-"""restore: a backup, or a moment of a stopped node's data, becomes the directory of a new node."""
+"""restore: create a new node's directory from a backup, or from a stopped node's data at a point in time."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def restore(
         try:
             summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
         except DataError as error:
-            if of_node:  # the file is our own
+            if of_node:  # we have just written that file ourselves
                 raise StorageError(
                     f"{file}: what was written is not what is there; check the disk"
                 ) from error
@@ -89,7 +89,7 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
 
 @contextmanager
 def _moment_of(directory: str, moment: range | None, data_dir: str) -> Iterator[str]:
-    """Yield a temporary backup of what a stopped node had at a time, or at last."""
+    """Yield a temporary backup of a stopped node's data at a point in time, or the latest if None."""
     if Path(data_dir).resolve().is_relative_to(Path(directory).resolve()):
         raise UsageError(f"{directory} is only read; restore into a directory outside of it")
     with workspace(tempfile.gettempdir(), "restore") as work:
@@ -119,7 +119,7 @@ def _find_and_show(directory: str, seconds: float) -> list[Saved]:
 
 
 def _moment(text: str) -> range:
-    """Read a time as the milliseconds that it names: all of a second, unless it has a fraction.
+    """Parse a time into the range of milliseconds that it covers: a whole second, unless it has a fraction.
 
     One without a zone is in UTC, as those in file names and in the list.
     """

@@ -1,4 +1,4 @@
-"""Where `balsadb backup` gets the state from: the HTTP port of the first server that gives it."""
+"""Fetches the snapshot for `balsadb backup` from the HTTP port of the first server that provides one."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _NAME_THEM: Final = "if there is one, name it: --from HOST:9001"
 
 
 class _Refused(BalsaError):
-    """A server that answers, and gives no backup."""
+    """A server answered, but refused to provide a backup."""
 
 
 def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
@@ -59,7 +59,7 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
             host, port = parse_address(listening)
             if is_loopback([(host, port)]) and not is_loopback([(reached, port)]):
                 continue
-            found.append((reached, port))  # by the name that its certificate has
+            found.append((reached, port))  # the host name that its certificate covers
             if host not in ("0.0.0.0", "::"):
                 found.append((host, port))
     if found:
@@ -73,7 +73,7 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
 
 
 def _check_one_cluster(answers: list[Answer]) -> None:
-    """A node that has lost its data may run as a new, empty cluster among the others."""
+    """Refuse servers of different clusters: a node that lost its data may run as a new, empty one."""
     clusters = {one.facts.get("cluster_id"): one.address for one in answers if one.facts}
     named = [f"{address} to {cluster[:8]}" for cluster, address in clusters.items() if cluster]
     if len(named) > 1:
@@ -86,7 +86,7 @@ def _check_one_cluster(answers: list[Answer]) -> None:
 def fetch_state(
     addresses: list[Address], work: str, credentials: Credentials | None, seconds: float
 ) -> tuple[str, str]:
-    """Receive a state into `work`; return the server that gave it, and the state's directory."""
+    """Receive a snapshot into `work`; return the server that sent it, and the snapshot's directory."""
     failures: dict[str, str] = {}
     answered = False
     for host, port in addresses:
@@ -110,7 +110,7 @@ def fetch_state(
             )
         except OSError as error:
             if error.filename is not None:
-                raise  # a file of ours, and not the connection
+                raise  # a local file has failed, not the connection
             failures[address] = describe_failure(error)
         except HTTPException as error:
             answered = True
@@ -131,7 +131,7 @@ def _headers(credentials: Credentials | None) -> dict[str, str]:
 
 
 def _fetch(host: str, port: int, work: str, headers: dict[str, str], seconds: float) -> None:
-    """Receive the files of a state into `work`, and check them."""
+    """Receive the files of a snapshot into `work`, and verify them."""
     # As servers do it: the HTTP port speaks TLS when it can be reached from other machines.
     tls = None if is_loopback([(host, port)]) else client_context()
     if tls is None:
@@ -165,5 +165,5 @@ def _fetch(host: str, port: int, work: str, headers: dict[str, str], seconds: fl
         connection.close()
     try:
         incoming.verify()
-    except OSError as error:  # of our disk, though it may name no file
+    except OSError as error:  # a local disk error, even if it names no file
         raise StorageError(f"{work}: could not read or sync: {error.strerror or error}") from error

@@ -29,7 +29,7 @@ _EXISTS: Final = "{} exists already; a backup gets a new file"
 
 
 def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool) -> None:
-    """Write the state of the first server that gives it into a new file."""
+    """Write a snapshot from the first server that provides one to a new file."""
     addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:
         target = _NewObject(path, seconds) if is_in_bucket(path) else _NewFile(path)
@@ -48,7 +48,7 @@ def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_
 
 
 class _NewFile:
-    """A backup in a directory. It is made beside its name and renamed, so a file of that name is whole."""
+    """A backup in a directory. It is written under a temporary name and renamed, so it is never partial."""
 
     def __init__(self, path: str) -> None:
         self._path, self.beside = path, os.path.dirname(os.path.abspath(path))
@@ -73,13 +73,14 @@ class _NewFile:
             OsFiles().rename(made, self._path)
             OsFiles().sync_directory(self.beside)
         except BaseException:
-            if not os.path.lexists(made):  # a name that may not be durable must not stand for a backup
+            # The rename may not be durable, so don't leave it looking like a backup.
+            if not os.path.lexists(made):
                 with suppress(OSError):
                     os.unlink(self._path)
             raise
 
     def tidy(self) -> None:
-        """The workspace has removed what killed runs have left."""
+        """Do nothing: `workspace` has already removed the leftovers of killed runs."""
 
 
 class _NewObject:

@@ -14,6 +14,6 @@ def show_time(time_ms: int) -> str:
 
 
 def show_keys(info: BackupInfo) -> str:
-    """Return how many keys a backup has, with the word."""
+    """Format a backup's number of keys, as in "3 keys"."""
     number = keys_among(info.keys, info.databases)
     return f"{number:,} key{'s' * (number != 1)}"

@@ -22,7 +22,7 @@ SCHEME: Final = "s3://"
 PART_BYTES_MIN: Final = 8 * 1024 * 1024
 """Every part but the last has the same length, since some servers insist on it, and 5 MiB at least."""
 PARTS_MAX: Final = 10_000
-"""This many parts an object may have."""
+"""S3's limit on the parts of a multipart upload."""
 
 
 def is_in_bucket(path: str) -> bool:
@@ -77,7 +77,7 @@ class Bucket:
         return page
 
     def has(self, name: str) -> bool:
-        """Tell whether there is an object, which a list may show only later."""
+        """Tell whether an object exists. Listings may lag, so it is opened instead."""
         try:
             with closing(self.open(name)):
                 return True

@@ -1,8 +1,8 @@
-"""Calls to S3-compatible storage: how they are retried, and how their failures become one kind of error.
+"""Calls to S3-compatible storage, with retries, and with all failures mapped to one exception.
 
-boto3 does the talking. It finds the server, the region and the keys as every program that uses it does: by
-`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and their like, or by its files. The retries are ours, since boto3
-repeats neither a 403, which a changed policy causes for a moment, nor a download that breaks off.
+boto3 makes the requests. It finds the server, the region and the keys as every program that uses it does: by
+`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and similar variables, or by its files. The retries are ours, since
+boto3 repeats neither a 403, which a changed policy causes for a moment, nor a download that breaks off.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from balsadb.errors import StorageError, UsageError
 CONNECT_SECONDS_MAX: Final = 10.0
 ANSWER_SECONDS_MAX: Final = 60.0
 CLEAN_UP_SECONDS_MAX: Final = 5.0
-"""For the answer to a call that cleans up: a supervisor kills soon after its SIGTERM."""
+"""Timeout of cleanup calls; short, because a supervisor sends SIGKILL soon after SIGTERM."""
 ATTEMPTS: Final = 5
 """Unless `AWS_MAX_ATTEMPTS` says otherwise."""
 FIRST_PAUSE_SECONDS: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 4.0
-"""Up to this, each pause is twice as long as the one before."""
+"""Upper bound of the exponential backoff."""
 RETRY_SECONDS_MAX: Final = 90.0
 """No attempt begins later than this after the first one."""
 _PASSING_STATUSES: Final = (403, 408, 429)
 _PASSING_CODES: Final = ("RequestTimeout", "BadDigest", "IncompleteBody", "InternalError", "SlowDown")
-"""These come with status 400, or within an answer that began with 200."""
+"""Transient error codes that come with status 400, or inside a response with status 200."""
 
 _T = TypeVar("_T")
 
@@ -41,7 +41,7 @@ class Incomplete(Exception):
 
 
 class BucketError(StorageError):
-    """A call has failed for good. It says nothing of whether an object is sound."""
+    """A call has failed permanently. This does not imply that the object is corrupt."""
 
     def __init__(self, sentence: str, status: int) -> None:
         """`status` is that of HTTP, or 0 when there was no answer."""
@@ -75,7 +75,7 @@ class BucketClient:
         return _connect(self._session, min(self._seconds, CLEAN_UP_SECONDS_MAX))
 
     def call(self, url: str, attempt: Callable[[], _T], *, retry: bool = True) -> _T:
-        """Return what `attempt` returns, and repeat it while its failure may pass. Raises BucketError."""
+        """Run `attempt`, retrying transient failures, and return its result. Raises BucketError."""
         from boto3.exceptions import Boto3Error
         from botocore.exceptions import BotoCoreError, ClientError, ConnectionError, HTTPClientError
         from botocore.exceptions import IncompleteReadError as ShortBody
@@ -106,7 +106,7 @@ class BucketClient:
 
 
 def _describe(failure: Exception, status: int) -> str:
-    """Leave out what differs each time: the log says a sentence once, and /metrics has it as a label."""
+    """Describe a failure without varying details, since the text is deduplicated and is a metric label."""
     text = str(failure).partition("\n")[0].replace(" (reached max retries: 0)", "")
     text = re.sub(r"(https?://[^/\s\"]+)[^\s\"]*", r"\1", text)
     return f"{text.rstrip('.')} (status {status})" if status else text
@@ -115,7 +115,7 @@ def _describe(failure: Exception, status: int) -> str:
 def _connect(session: Any, seconds: float) -> Any:
     from botocore.config import Config
 
-    # Everything is read again and has checksums of its own; not every server knows those of Amazon.
+    # Backups are read back and have their own checksums, and not every server supports Amazon's.
     config = Config(
         connect_timeout=min(seconds, CONNECT_SECONDS_MAX),
         read_timeout=seconds,

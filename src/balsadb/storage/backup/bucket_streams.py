@@ -1,4 +1,4 @@
-"""An object as a stream: read on where a connection broke, or sent in parts while it is made."""
+"""S3 objects as streams: resumable downloads and multipart uploads."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Download(io.RawIOBase):
         self._body: Any = None
         self._at = 0
         self._length = 0
-        """As the first answer announced it."""
+        """The object's length, from the first response."""
         client.call(self._url, self._request)
 
     def readable(self) -> bool:
@@ -97,7 +97,7 @@ class Upload:
         return bool(answer.get("VersionId", "null") != "null")
 
     def abort(self) -> None:
-        """Give back the room of the parts, unless they have become the object."""
+        """Abort the upload to free its parts, unless it has completed."""
         if "UploadId" in self._where:
             abort = self._client.hasty.abort_multipart_upload
             with suppress(BucketError):  # then a later backup does it

@@ -1,12 +1,12 @@
-"""A backup: the whole state right after one entry, in one file that proves itself.
+"""The backup file format: the whole state as of one log entry, in one self-verifying file.
 
     header    magic, version, checksum, and what the backup is of
     blocks    records in the order of their keys, each block with its checksum
     footer    how many blocks and keys there are, and a SHA-256 over everything before it
 
 Each block's checksum starts from the header's, so blocks of two backups can't be mixed; the footer tells that
-none is missing. A file that was cut short, or in which a bit was turned, is refused before anything is
-restored from it. The SHA-256 names the backup: all nodes of a restored cluster must have been given the same.
+none is missing. A file that was cut short, or has a flipped bit, is refused before anything is restored from
+it. The SHA-256 identifies the backup: all nodes of a restored cluster must have been given the same.
 
 docs/disk-format.md has every byte. Everything here is for a command or a worker thread, never for the loop.
 """
@@ -41,7 +41,7 @@ from balsadb.storage.state.rocksdb import StateStore, is_record
 from balsadb.util.messagepack import Decoder
 
 SUFFIX: Final = ".balsa"
-"""By it a backup is told from other files in the same place."""
+"""The suffix that distinguishes backups from other files in the same location."""
 MAGIC: Final = b"BALSBACK"
 FORMAT_VERSION: Final = 1
 INFO_BYTES_MAX: Final = 1 << 20
@@ -51,9 +51,9 @@ BLOCK_BYTES: Final = 256 * 1024
 PAIR_BYTES: Final = 11
 """What MessagePack adds to a key and a value, at most."""
 BLOCK_BYTES_MAX: Final = BLOCK_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024
-"""No block of strings is longer: a reader takes no more memory for one, whatever a damaged length says."""
+"""Maximum size of a block of strings; bounds a reader's memory even if a length is corrupt."""
 TYPED_BLOCK_BYTES_MAX: Final = 1 << 30
-"""The same where there may be collections. A page may have several words of the greatest length."""
+"""Maximum size of a block that may hold collections; a page may have several maximum-size elements."""
 SYNC_BYTES: Final = 256 * 1024 * 1024
 """A file is synced after so many bytes, so that no single sync takes long enough to look like a hang."""
 
@@ -65,17 +65,17 @@ _NO_BLOCK: Final = bytes(_BLOCK.size)
 _ANOTHER: Final = "Use another backup"
 
 Pair: TypeAlias = tuple[bytes, bytes]
-"""A key with the byte that says what it is, and its value, as both stand in the state on disk."""
+"""A RocksDB key, including its prefix byte, and its value."""
 
 _DECODER: Final[msgspec.msgpack.Decoder[list[Pair]]] = msgspec.msgpack.Decoder(list[Pair])
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a backup is of."""
+    """The metadata in a backup's header."""
 
     state_version: int
-    """Version of the records (`kv.store.records`)."""
+    """Format version of the records (`kv.store.records`)."""
     cluster_id: bytes
     """The cluster that it was taken from; a restore makes a new one (rule M4)."""
     index: Index
@@ -83,15 +83,15 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     term: Term
     """Term of that entry."""
     log_time_ms: Millis
-    """Log time there."""
+    """Log time of that entry."""
     keys: int
     """Number of keys."""
     created_ms: Millis
     """Wall clock of the machine that wrote the file."""
     users: bytes = b""
-    """The users with their rights and the hashes of their passwords (`kv.apply.acl`)."""
+    """The users with their permissions and the hashes of their passwords (`kv.apply.acl`)."""
     level: int = 0
-    """These five are as in the state's bookkeeping."""
+    """This field and the next four are copied from `StateMetadata`."""
     databases: tuple[tuple[int, int, int], ...] = ()
     births: int = 0
     libraries: tuple[Kept, ...] = ()
@@ -102,13 +102,13 @@ _INFO_DECODER: Final = Decoder(BackupInfo)
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """A backup that was read from beginning to end and found sound."""
+    """A backup that was read completely and verified."""
 
     info: BackupInfo
     length: int
-    """Of the file, in bytes."""
+    """Length of the file in bytes."""
     checksum: bytes
-    """SHA-256 of everything before it in the file: the backup's name."""
+    """SHA-256 of the rest of the file; identifies the backup."""
 
 
 class Sink(Protocol):
@@ -123,9 +123,9 @@ def write_backup(
 ) -> Summary:
     """Write all of a state into a new file, durably. The state must not change meanwhile.
 
-    `after_block` is called with the file after every 256 KiB or so, and may rest or raise StorageError.
+    `after_block` is called with the file after every 256 KiB or so, and may sleep or raise StorageError.
 
-    Raises DataError when the state is damaged, StorageError when it is empty or the file can't be written.
+    Raises DataError when the state is corrupt, StorageError when it is empty or the file can't be written.
     """
     info = describe(store, created_ms)
     synced = 0
@@ -150,14 +150,14 @@ def write_backup(
 
 
 def _records_version(level: int) -> int:
-    """Return the version that a program refuses if it does not know a feature level."""
+    """Return the records version for a feature level, so that releases without that level refuse it."""
     if level >= ROBUST:
         return RECORDS_VERSION
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
 
 
 def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
-    """Return what a backup of a state says of itself. Raises StorageError when there is no state yet."""
+    """Return the header for a backup of a state. Raises StorageError if there is no state yet."""
     bookkeeping = store.bookkeeping
     if bookkeeping is None:
         raise StorageError(f"{store.path}: there is no state to be backed up yet")
@@ -355,7 +355,7 @@ class BackupReader:
 
 
 def verify_backup(path: str, seconds: float = ANSWER_SECONDS_MAX) -> Summary:
-    """Read a whole backup. Raises DataError when it is not sound, StorageError when it can't be read."""
+    """Read a whole backup. Raises DataError when it is corrupt, StorageError when it can't be read."""
     with open_backup(path, seconds) as file:
         return read_backup(file, path)
 

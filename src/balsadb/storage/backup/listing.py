@@ -16,7 +16,7 @@ from balsadb.storage.backup.names import CLUSTER_DIGITS, Label, read_name
 from balsadb.storage.backup.places import Place, find_place
 
 READ_AT_ONCE: Final = 16
-"""Beginnings of backups, each of which may take a round trip."""
+"""Number of backup headers read concurrently, since each may take a round trip."""
 
 
 class Saved(msgspec.Struct, frozen=True):
@@ -24,10 +24,10 @@ class Saved(msgspec.Struct, frozen=True):
 
     path: str
     label: Label | None
-    """By its beginning, or else by its name; None when neither tells."""
+    """Taken from the file's header, or else from its name; None if neither is usable."""
     info: BackupInfo | None = None
     failure: DataError | StorageError | None = None
-    """Why there is no `info`: the beginning is not sound, or could not be read."""
+    """Why there is no `info`: the header is corrupt or unreadable."""
 
 
 def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
@@ -41,12 +41,12 @@ def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
         found += looked_at
         failures = [one.failure for one in looked_at if isinstance(one.failure, StorageError)]
         if start == 0 and len(failures) == READ_AT_ONCE:
-            raise failures[0]  # the place as a whole, and all the others would be retried as long
+            raise failures[0]  # the whole location is failing; don't retry all the other files too
     return sorted(found, key=lambda one: (one.label.created_ms if one.label else 0, one.path), reverse=True)
 
 
 def _look_soon(place: Place, name: str) -> Future[Saved | None]:
-    """Look on a thread that holds up no exit when it hangs, as those of an executor would."""
+    """Read a header in a daemon thread, which unlike an executor's can't block the exit if it hangs."""
     future: Future[Saved | None] = Future()
 
     def run() -> None:

@@ -1,4 +1,4 @@
-"""A backup of a past moment, made of the data directory of a stopped node.
+"""Point-in-time backups from the data directory of a stopped node.
 
 The state on disk is that of the newest checkpoint, and the log has what came after it. So every moment can be
 had from that checkpoint up to the last entry that the node knows to be committed; earlier ones only while the
@@ -38,7 +38,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
     empty directory for the copy of the state. Returns how many entries with commands up to the moment are
     left out, because the node does not know them to be committed.
 
-    Raises UsageError when the node runs or the moment can't be had, DataError when the directory is damaged.
+    Raises UsageError when the node runs or the moment is out of range, DataError when the directory is
+    corrupt.
     """
     with at_rest(directory) as stopped:
         if not stopped:
@@ -56,15 +57,15 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
         last = max(recovered.hard_state.commit, after - 1)
         members = configuration_in_force(held, recovered, report.meta)
         if members.voters == (report.meta.node_id,) and not members.outgoing:
-            last = max(last, recovered.last_index)  # acknowledged once it was here, as its next start finds
-        # Beside a state from another node the log may have entries that were never committed.
+            last = max(last, recovered.last_index)  # a sole voter commits every entry that is on its disk
+        # With an installed snapshot, the log may hold entries that were never committed.
         grown = report.state is None or not report.state.installed
         whole = grown and recovered.first_index == 1 and recovered.last_index >= last
         times = [] if held is None or whole else [held.log_time_ms]
         times += [entry.time_ms for entry in read_entries(wal, index, 1 if whole else after, last)]
         _check(directory, moment, times)
         if held is not None and moment is not None and held.log_time_ms >= moment.stop:
-            held = None  # the state is too new, and the whole log does without it
+            held = None  # the checkpoint is too new; replay the whole log instead
         if report.state is not None and held is not None:
             link_state(report.state.path, work, _copy)
         with closing(StateStore(work)) as state:
@@ -83,7 +84,7 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
 
 
 def _copy(source: str, target: str) -> None:
-    """Copy a table. A link would not do: a state that is written to shortens the tables that it gives up."""
+    """Copy a table. A link would not do: a writable store truncates the tables that it deletes."""
     try:
         shutil.copyfile(source, target)
     except OSError as error:  # which names the source, also when the disk of the target is full
@@ -91,7 +92,7 @@ def _copy(source: str, target: str) -> None:
 
 
 def _check(directory: str, moment: range | None, times: list[Millis]) -> None:
-    """Refuse a moment that lies outside of the times of the state and of the entries behind it."""
+    """Refuse a moment outside the time range of the checkpoint and the entries after it."""
     if not times:
         raise UsageError(f"{directory} holds nothing that is known to be committed")
     earliest, latest = times[0], max(times)

@@ -1,4 +1,4 @@
-"""The names of the backups that nodes make by themselves.
+"""The file names of scheduled backups.
 
 20261221T160517Z-5f3a91bc-1207.balsa      when it was made, of which cluster, as of which entry
 """
@@ -32,7 +32,7 @@ def make_name(label: Label) -> str:
 
 
 def read_name(name: str) -> Label | None:
-    """Return what a name says; None when no node has given it."""
+    """Parse a backup's name; None if it is not the name of a scheduled backup."""
     if not (found := _NAME.fullmatch(name)):
         return None
     try:

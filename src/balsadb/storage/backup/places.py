@@ -1,7 +1,7 @@
 """Where a cluster puts its backups: in a directory, or in S3-compatible storage.
 
-In both a backup has been read again before the oldest ones go. In a directory it has no name until then; in a
-bucket it has one as soon as all of it has arrived, and is removed when it is not what was sent.
+In both, a new backup is read back before the oldest ones are deleted. In a directory it gets its name only
+after that; in a bucket it is visible once uploaded, and is deleted if verification fails.
 """
 
 from __future__ import annotations
@@ -34,23 +34,22 @@ KEPT_FREE_SHARE: Final = 0.1
 KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
 """What stays free of a disk that also holds the node's data: a tenth of it, or this if that is less."""
 ABANDONED_SECONDS: Final = 3_600
-"""A part or an upload that nothing was added to for so long is a killed process's."""
+"""A partial file or upload that has been idle for this long is taken to be abandoned."""
 EXPANSION_MAX: Final = 4
-"""A backup may be as much longer than the state on disk, where keys that begin alike take less."""
+"""A backup may be this many times larger than the state on disk, which has key prefix compression."""
 PROCESSOR_SHARE: Final = 0.25
-"""Of one processor, for a backup. A low priority does not help where a container or a host limits the time of
-all processes together."""
+"""CPU share of a backup. A low priority is not enough where all processes share a CPU quota."""
 _DIFFERS: Final = "what was written is not what is there"
 
 
 class Place(Protocol):
-    """A directory or its like; all methods raise StorageError."""
+    """A backup destination: a directory or a bucket. All methods raise StorageError."""
 
     keeps_versions: bool
-    """True once `put` has shown that what is removed here goes on taking room."""
+    """True once `put` has shown that the bucket is versioned, so that deleting frees no space."""
 
     def check(self, least_bytes: int, owner: str) -> None:
-        """Look whether there can be a backup of this many bytes. `owner` names the cluster and node."""
+        """Check that a backup of this size can be stored. `owner` names the cluster and the node."""
 
     def names(self) -> list[str]:
         """Return the names of all files."""
@@ -62,7 +61,7 @@ class Place(Protocol):
         """Open a file for reading from its beginning to its end."""
 
     def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
-        """Make a backup of a state that is there whole or not at all."""
+        """Write a backup of a state atomically."""
 
     def remove(self, name: str) -> None:
         """Remove a file; another node may have done it."""
@@ -72,12 +71,12 @@ class Place(Protocol):
 
 
 def find_place(where: str, seconds: float = ANSWER_SECONDS_MAX) -> Place:
-    """Return the place with a name. Raises UsageError when its URL is none, or boto3 is missing."""
+    """Return the destination for a path or URL. Raises UsageError for a bad URL, or without boto3."""
     return BucketPlace(where, seconds) if is_in_bucket(where) else Directory(where)
 
 
 class BucketPlace:
-    """What lies below a prefix in a bucket."""
+    """A backup destination below a prefix in a bucket."""
 
     def __init__(self, url: str, seconds: float, *, throttled: bool = True) -> None:
         """The server may be silent for `seconds`."""
@@ -87,14 +86,14 @@ class BucketPlace:
         self.has, self.open = self._bucket.has, self._bucket.open
 
     def names(self) -> list[str]:
-        """Return the names of backups alone: to look into each other object would take a round trip."""
+        """List only names with the backup suffix: inspecting other objects costs a round trip each."""
         return [name for name in self._bucket.names() if name.endswith(SUFFIX)]
 
     def path(self, name: str) -> str:
         return f"{self._bucket.url}/{name}"
 
     def check(self, least_bytes: int, owner: str) -> None:
-        """Look whether the bucket can be read; how much room there is it does not say."""
+        """Check that the bucket can be listed; its free space is unknown."""
         self.names()
 
     def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
@@ -122,7 +121,7 @@ class BucketPlace:
         raise StorageError(f"{self._bucket.url}: {_DIFFERS}")
 
     def _withdraw(self, name: str, cause: BaseException) -> None:
-        """Remove an object that is not known to be sound."""
+        """Delete an object that has not been verified."""
         try:
             self._bucket.remove(name, hasty=True)
         except StorageError as error:
@@ -183,7 +182,7 @@ class Directory:
             os.rename(part, self.path(name))
             OsFiles().sync_directory(self._path)
         except (StorageError, DataError) as error:
-            raise StorageError(str(error).replace(part, self._path)) from error  # it says the same each time
+            raise StorageError(str(error).replace(part, self._path)) from error  # keep the message stable
         finally:
             with suppress(OSError):
                 os.unlink(part)
@@ -198,12 +197,12 @@ class Directory:
             raise StorageError(f"{self._path}: {error.strerror or error}") from error
 
     def remove_uploads(self, is_dead: Callable[[str], bool]) -> None:
-        """There are none; `check` has removed the parts."""
+        """Do nothing: a directory has no uploads, and `check` removes partial files."""
 
     def _remove_parts(self, owner: str) -> None:
-        """Remove what killed processes have left.
+        """Remove the partial files of killed processes.
 
-        Whether one of another node lives can't be known: then it has written to its file within the hour.
+        Another node's process can't be checked, so its file counts as abandoned after an idle hour.
         """
         cluster = owner.partition("-")[0]
         for name in os.listdir(self._path):
@@ -216,19 +215,19 @@ class Directory:
 
 
 class Throttle:
-    """Keeps this process to its share of a processor."""
+    """Limits this process to `PROCESSOR_SHARE` of one CPU."""
 
     def __init__(self) -> None:
         self._used = time.process_time()
 
     def rest(self) -> None:
-        """Rest for the work since the last call."""
+        """Sleep in proportion to the CPU time used since the last call."""
         before, self._used = self._used, time.process_time()
         time.sleep(max(REST_SECONDS, (self._used - before) * (1 / PROCESSOR_SHARE - 1)))
 
 
 class _Pace:
-    """Gives a backup to the disk bit by bit (`storage.io.writeback`), and leaves the node room there."""
+    """Throttles a backup's writes (`storage.io.writeback`), and keeps disk space free for the node."""
 
     def __init__(self, directory: str, data: str) -> None:
         usage = shutil.disk_usage(directory)
@@ -254,7 +253,7 @@ class _Pace:
 
 
 def _lives(process: int) -> bool:
-    """Tell whether there is another process of a number; in a container it may be ours again."""
+    """Tell whether another process has this pid; in a container our own pid may be a reused one."""
     if process == os.getpid():
         return False
     try:

@@ -1,14 +1,14 @@
 """A backup becomes the data directory of a node of a new cluster (rule M4).
 
 Every node of the new cluster gets the same backup. What each of them begins with is then the same, too: the
-keys, the backup's index in a term above the backup's, and nothing of the members, origins and digests of
-the old cluster. The new cluster has no id yet: its first leader draws one, as in any new cluster (rule W5).
+keys, the backup's index in a term above the backup's, and nothing of the members, origins and digests of the
+old cluster. The new cluster has no id yet: its first leader generates one, as in any new cluster (rule W5).
 
-Until it has one, the name of the backup stands in `META` and is compared in every hello. So an empty node, a
-node with another backup, and a node of the old cluster at the same address are all refused.
+Until it has one, the backup's checksum is stored in `META` and is compared in every hello. So an empty node,
+a node with another backup, and a node of the old cluster at the same address are all refused.
 
-Everything is made in `restoring/`, read again, and moved into place, `META` last. A restore that fails takes
-back what it has moved. On what a killed one leaves no node starts, and the next restore removes it.
+Everything is built in `restoring/`, verified, and moved into place, `META` last. A failed restore rolls back.
+No node starts on the leftovers of a killed one, and the next restore removes them.
 """
 
 from __future__ import annotations
@@ -58,9 +58,9 @@ def restore(
 ) -> Summary:
     """Make `directory`, which must be empty, that of node `node` in a new cluster of `members`.
 
-    A bucket may be silent for `seconds`. What root restores gets the directory's owner.
+    A bucket may be silent for `seconds`. When run as root, the files get the directory's owner.
 
-    Raises DataError when the backup is not sound, UsageError when the directory is in use or not empty,
+    Raises DataError when the backup is corrupt, UsageError when the directory is in use or not empty,
     StorageError when a file operation fails. Nothing is restored then.
     """
     check_name(directory)
@@ -113,15 +113,15 @@ def _take_back(directory: str) -> None:
 
 
 def _hand_over(directory: str, name: str) -> None:
-    """As root, give a file or a tree to the owner of the directory that it is in.
+    """As root, chown a file or tree to the owner of the directory that contains it.
 
-    That user can rename things meanwhile, so no link is followed, and a directory is given last.
+    That user can rename files meanwhile, so symlinks are not followed and directories are changed last.
     """
     owner = os.stat(directory)
     if os.geteuid() != 0 or (owner.st_uid, owner.st_gid) == (0, 0):
         return
     path = f"{directory}/{name}"
-    with suppress(PermissionError):  # a file system that does not let root; the command then says so
+    with suppress(PermissionError):  # a file system that denies root; the command reports it
         for _, directories, names, parent in os.fwalk(path, topdown=False) if os.path.isdir(path) else ():
             for inner in (*names, *directories):
                 os.chown(inner, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
@@ -163,7 +163,7 @@ def _make(
     checksum = _fill(path, backup, summary, bookkeeping, seconds)
     make_durable(files, path)
     states.switch(os.path.basename(path), info.index)
-    # To the log the state is one that was installed: it begins behind it, in its term, without a vote.
+    # The log treats the state as an installed snapshot: it begins after it, in its term, without a vote.
     wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), bookkeeping, info.index)
     wal.close()
     file = files.open(f"{work}/META", create=True)
@@ -194,7 +194,7 @@ def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
 
 
 def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, seconds: float) -> int:
-    """Write the records of the backup, which is read and checked once more, and then the bookkeeping.
+    """Write the backup's records, verifying it once more, and then the state metadata.
 
     Returns a checksum of the records.
     """
@@ -212,7 +212,8 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, 
                     decoded = decode_record(record)
                     if deadline_ms := deadline_of(decoded):
                         checkpoint.hint(make_hint(deadline_ms, name), True)
-                    if has_deadlines(decoded[0]):  # due at once, and then it moves to the first field's
+                    # Expires at once, then moves to the first field's expiry time.
+                    if has_deadlines(decoded[0]):
                         checkpoint.hint(make_hint(1, name), True)
                 if checkpoint.size >= TABLE_BYTES:
                     store.write(checkpoint)

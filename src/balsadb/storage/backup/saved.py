@@ -1,8 +1,8 @@
-"""The backups that a node makes by itself: making one, finding the newest good one, removing the oldest.
+"""The backup subprocess: takes a scheduled backup, finds the newest valid one, removes the oldest.
 
-A node runs this module as a process of its own, so that neither its event loop nor its memory has to do with
-the files, and a place that hangs holds up nothing. The process prints empty lines while it makes progress,
-and then a line of JSON with what came of it.
+A node runs this module as a separate process, so that the files cost it neither event loop time nor memory,
+and a hung destination blocks nothing. The process prints empty lines while it makes progress, then its result
+as a line of JSON.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ VERSIONS: Final = (
 
 
 class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a process says."""
+    """The result that the subprocess prints."""
 
     newest_ms: int = 0
     """When the newest good backup of the cluster in the place was made; 0: there is none."""
     path: str = ""
-    """That which was made now."""
+    """Path of the backup that was just written."""
     length: int = 0
     index: int = 0
     problem: str = ""
-    """Why there is none."""
+    """Why the operation failed; empty on success."""
     retention: str = ""
-    """Why old backups, or parts of them, still take room."""
+    """Why old backups or partial uploads still take up space."""
 
 
 def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: int = 0) -> Outcome:
-    """Look whether a backup can be put somewhere, and find the newest good one that is after `known_ms`.
+    """Check that a destination is usable, and find the newest valid backup after `known_ms`.
 
     Raises StorageError, UsageError.
     """
@@ -55,7 +55,7 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
     place.check(least_bytes, f"{cluster}-{node}")
     now_ms = time.time_ns() // 1_000_000
     for name, label in reversed(_of_cluster(place, cluster)):
-        # Of a file of the future a clock was set back, and how old it is can't be known.
+        # A timestamp in the future means that a clock was set back, so the file's age is unknown.
         if known_ms < label.created_ms <= now_ms:
             # One that can't be read is of no use either, and must not keep the next one from being made.
             with suppress(DataError, StorageError), place.open(name) as file:
@@ -65,7 +65,7 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
 
 
 def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
-    """Put a backup of a copy of a state somewhere, and remove the oldest ones once it is whole.
+    """Write a backup of the snapshot at `copy`, and then remove the oldest backups.
 
     Raises LocalFault and UsageError when there is no new backup.
     """
@@ -90,11 +90,11 @@ def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outco
 
 
 def _remove_oldest(place: Place, new: str, cluster: str, cluster_id: bytes, keep: int) -> None:
-    """Count and remove only what has a node's name for it, and does not say that it is another cluster's."""
+    """Enforce `keep`, but only on scheduled backups whose header does not name another cluster."""
     # Never the new one: after a clock was set back the others seem to be newer.
     others = [name for name, _ in _of_cluster(place, cluster) if name != new]
     for old in others[: max(0, len(others) + 1 - keep)]:
-        with suppress(DataError, StorageError), place.open(old) as file:  # archived, perhaps: the name counts
+        with suppress(DataError, StorageError), place.open(old) as file:  # perhaps archived: trust the name
             if BackupReader(file, old).info.cluster_id != cluster_id:
                 continue
         place.remove(old)
@@ -134,7 +134,7 @@ def _show_progress(stuck_seconds: float) -> None:
 
 
 if __name__ == "__main__":
-    # The node's log is at the other end, and has lines of its own form.
+    # stderr is the node's event log, which must contain only lines in its own format.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that it removes its parts
     with watching(_show_progress):

@@ -52,5 +52,5 @@ def verdict_of(entry: Entry) -> Verdict | None:
 
 
 def name_position(position: int) -> str:
-    """Return what operators are shown for a place in an entry."""
+    """Format a position within an entry for operators."""
     return {EXPIRY: "expiry", ALL_COMMANDS: "all"}.get(position, str(position))

@@ -1,11 +1,10 @@
-"""Looking at a data directory without touching it, whether its node runs or not.
+"""Read-only inspection of a data directory, whether or not its node is running.
 
-Everything that a start would find out is found out here with the very code of a start (`recovery.Replay`,
-`opening.fit`), but nothing is locked, written, repaired or removed, and damage is a finding instead of the
-end.
+It runs the same checks as startup, with the same code (`recovery.Replay`, `opening.fit`), but locks, writes,
+repairs and removes nothing, and reports corruption as a finding instead of failing.
 
-A running node writes meanwhile. What looks damaged then is looked at again a few times. Damage is certain
-only while no node can run: the lock is held for one more look.
+A running node writes meanwhile, so apparent corruption is checked again a few times. It is certain only while
+no node can run, so the final check holds the lock.
 """
 
 from __future__ import annotations
@@ -40,15 +39,15 @@ from balsadb.storage.wal.recovery import REPLACE, RESTORE, Replay
 from balsadb.storage.wal.segments import SegmentName, is_segment
 
 LOOKS: Final = 5
-"""How often the directory of a running node is looked at before damage is believed."""
+"""Attempts at inspecting a running node's directory before corruption is reported."""
 PAUSE_SECONDS: Final = 0.1
 TAIL_MAX: Final = 100
-"""Entries behind the stored commit index that are named."""
+"""Maximum number of entries after the stored commit index that are listed."""
 UNCERTAIN: Final = (
     "A node uses the directory and changes its files while they are read, so this may be none: stop the node "
     "and look again before you do anything about it"
 )
-"""The only advice about damage that was found beside a running node."""
+"""Replaces the remedy for corruption that was found while a node is running."""
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -72,7 +71,7 @@ class Segment(msgspec.Struct):
     name: str
     length: int
     first_index: Index = 0
-    """Of the entries in it that count; 0 where none does."""
+    """Index of the segment's first live entry; 0 if it has none."""
     last_index: Index = 0
     first_term: Term = 0
     last_term: Term = 0
@@ -80,7 +79,7 @@ class Segment(msgspec.Struct):
     used: int = 0
     """Bytes up to the end of the last batch."""
     examined: bool = False
-    """False: it is damaged, or it stands behind one that is."""
+    """False if this segment or an earlier one is corrupt."""
 
 
 class LogReport(msgspec.Struct):
@@ -95,12 +94,12 @@ class LogReport(msgspec.Struct):
     """Number of the last batch."""
     hard_state: HardState = HardState()
     mark: CompactionMark = CompactionMark()
-    """Behind which entry the log begins."""
+    """The last compacted entry; the log begins after it."""
     configuration: Configuration | None = None
-    """The newest in the log; None when it holds none."""
+    """The newest configuration in the log; None if it has none."""
     verdicts: list[Verdict] = []
     tail: list[EntrySummary] = []
-    """The first entries behind the stored commit index and the state. One that stops the node is there."""
+    """The first entries after the stored commit index and the checkpoint, where one that fails is found."""
 
 
 class StateReport(msgspec.Struct):
@@ -108,7 +107,7 @@ class StateReport(msgspec.Struct):
 
     path: str
     installed: Index
-    """Its index when it was received from another node or restored; 0 when it grew here."""
+    """The snapshot's index if the state was installed or restored; 0 if it was built locally."""
     files: int = 0
     size: int = 0
     """Bytes of all files."""
@@ -118,14 +117,14 @@ class StateReport(msgspec.Struct):
 
 
 class Start(msgspec.Struct):
-    """What a start would go on from, log and state taken together."""
+    """The position from which a node would start, given both log and state."""
 
     last_index: Index
     last_term: Term
     commit: Index
-    """Known to be committed up to there; more may be."""
+    """The highest index known to be committed; later entries may be too."""
     configuration: Configuration | None
-    """In force; None when it is the initial one."""
+    """The current configuration; None if it is the initial one."""
     stateless: bool
     """The log continues a state that is not there: only another node has it."""
 
@@ -142,12 +141,12 @@ class Report(msgspec.Struct):
     start: Start | None = None
     """None when a node would not start."""
     left_over: list[str] = []
-    """Files that the next start removes or goes on with."""
+    """Files that the next start removes or resumes."""
     diverged: list[str] = []
     """States that were replaced because they differed from the majority's (rule S10)."""
     findings: list[Finding] = []
     certain: bool = True
-    """False: a node uses the directory, and what looks damaged may have changed while it was read."""
+    """False if a node is running, so that apparent corruption may be a concurrent write."""
 
     @property
     def sound(self) -> bool:
@@ -176,7 +175,7 @@ def inspect(directory: str) -> Report:
 
 
 def _confirmed(report: Report) -> Report:
-    """Look once more at what is damaged, while no node can run on it; if one does, nothing is certain."""
+    """Inspect again while holding the lock; if a node holds it, mark the findings as uncertain."""
     with at_rest(report.directory) as certain:
         if certain:
             return _Inspection(report.directory).report
@@ -190,7 +189,7 @@ def _confirmed(report: Report) -> Report:
 
 @contextmanager
 def at_rest(directory: str) -> Iterator[bool]:
-    """Tell whether no node uses a directory, and let none begin to until the end."""
+    """Yield whether no node is using a directory, and if so keep any from starting meanwhile."""
     try:
         lock = open(f"{directory}/LOCK", "rb")  # noqa: SIM115 - closed below
     except FileNotFoundError:
@@ -206,14 +205,14 @@ def at_rest(directory: str) -> Iterator[bool]:
 
 
 class _NoRestart:
-    """Stands for a log that `fit` would drop; nothing is dropped here."""
+    """A stand-in for the log, so that `fit` can't really drop it."""
 
     def restart(self, index: Index, term: Term) -> Recovered:
         return Recovered(HardState(term), index + 1, index, ((index, term),))
 
 
 class _Inspection:
-    """One look."""
+    """One pass over a data directory."""
 
     def __init__(self, directory: str) -> None:
         os.listdir(directory)  # a directory that is not there is no finding
@@ -262,14 +261,14 @@ class _Inspection:
     # ------------------------------------------------------------------- log
 
     def _log(self, directory: str) -> Recovered | None:
-        """Replay the log; None when it is damaged."""
+        """Replay the log; None when it is corrupt."""
         files = OsFiles()
         log = self.report.log = LogReport([])
         meta = self.report.meta
         names: list[SegmentName] = []
         end: LogEnd | None = None
         try:
-            # Before the segments: a running node may go on meanwhile, and the bound must not be newer.
+            # Read `END` before the segments: a running node may advance, and the bound must not be newer.
             end = None if meta is None else read_end(directory, meta.store_id)
             names = segment_names(files, directory)
             if meta is not None:
@@ -436,9 +435,9 @@ def _term(terms: tuple[tuple[Index, Term], ...], index: Index) -> Term:
 
 
 def _holder(path: str) -> int | None:
-    """Return the process that holds the lock at `path`, where the system tells; taking it could disturb.
+    """Return the pid that holds the lock at `path`, from /proc/locks where that exists.
 
-    A node that starts in the very moment in which a lock is tried would take it for another node's.
+    Probing the lock itself could make a node that starts at that moment think that another one runs.
     """
     try:
         inode = os.stat(path).st_ino

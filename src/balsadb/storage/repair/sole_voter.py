@@ -1,19 +1,18 @@
-"""A node's directory becomes that of the only voter of its cluster, under a new cluster id (rule M4).
+"""Turns a node's directory into that of the sole voter of its cluster, under a new cluster id (rule M4).
 
-This is how a cluster goes on that has lost its majority for ever. To the node it looks as if it had been
-sent a state: its own, with every entry of its log applied, sessions included, and behind it one entry more,
-the configuration of the new incarnation. So nothing new has to be understood at a start, and
+This recovers a cluster that has permanently lost its majority. To the node it looks like an installed
+snapshot: its own state, with its whole log applied, sessions included, plus one more entry, the configuration
+of the new incarnation. So startup needs no special case, and
 
-* nodes that join later never get an entry with the old members or the old cluster id, because the log begins
-anew behind the state. If the new configuration were just appended to the log, they would;
+* nodes that join later never get an entry with the old members or the old cluster id, because the log
+  restarts after the snapshot. If the new configuration were just appended to the log, they would;
 * nodes of the old incarnation are refused by the new cluster id. It is listed as a former one, so that they
   can be told why, and their ids are removed ones;
 * the term is above every term that any of the survivors knows, so nothing that was proposed before can count;
 * entries that were not known to be committed become so, since no other node is left to decide.
 
-The directory means what it meant before until `CURRENT` is switched, in one step, and is recovered from then
-on. What a process leaves behind that is killed before or after, the next start removes or finishes, and so
-does another recovery.
+The recovery takes effect atomically, when `CURRENT` is switched. If the process is killed before or after
+that, the next start or recovery removes the leftovers or finishes the work.
 """
 
 from __future__ import annotations
@@ -49,7 +48,7 @@ CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 
 
 def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: bytes) -> Configuration:
-    """Let the node whose directory was chosen go on alone, as the cluster `cluster_id`; return how.
+    """Make the chosen node the sole voter of the cluster `cluster_id`; return the new configuration.
 
     `term` is one that no node of the old incarnation has. Raises UsageError when a process uses the
     directory or when it is not any more as it was when it was chosen, DataError when it can't be trusted,
@@ -76,8 +75,8 @@ def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: byte
         installed = states.current().installed
         wal, _ = open_log(files, directory.wal_path, meta.store_id, WalOptions(), held, installed)
         wal.close()
-        # Of a `META` that was put back from an old copy the recovered node could never start. Nothing that
-        # was proposed before can come any more, so that a start may be counted anew from here (rule P2).
+        # With a `META` put back from an old copy, the recovered node could never start. No earlier proposal
+        # can arrive any more, so it is safe to raise the boot counter to the state's (rule P2).
         boot = next((boot for node, boot, _ in held.origins if node == meta.node_id), 0)
         directory.update_meta(
             msgspec.structs.replace(meta, cluster_id=new.cluster_id, boot=max(meta.boot, boot))
@@ -118,7 +117,7 @@ def _build(
 
 
 def successor(old: Configuration, meta: Meta, cluster_id: bytes) -> Configuration:
-    """Return the configuration with which the node goes on alone: all others are removed for good."""
+    """Return the configuration in which the node is the sole voter and all others are removed."""
     member = old.member(meta.node_id)
     peer, client = ("", "") if member is None else (member.peer_address, member.client_address)
     return Configuration(
@@ -178,7 +177,7 @@ def _apply_some(
 
 
 def _bring(machine: StateMachine, store: StateStore) -> None:
-    """Write all changes since the last time."""
+    """Write all changes since the last checkpoint."""
     checkpoint = machine.freeze()
     while machine.store.key_count.count(checkpoint):
         pass

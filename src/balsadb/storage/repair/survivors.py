@@ -5,8 +5,8 @@ those the longest one. Among logs of which every quorum has at least one, it hol
 so such a recovery loses nothing. If the nodes that can't be read are a quorum, they may have acknowledged
 entries that no other node has.
 
-A log only counts when it certainly holds all that its node had acknowledged: a damaged one, one that ends
-before its noted end, and that of a directory which was never admitted to vote do not.
+A log only counts when it certainly holds all that its node had acknowledged: a corrupt one, one that ends
+before its `END` bound, and that of a directory which was never admitted to vote do not.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Survivor(msgspec.Struct, frozen=True):
     place: str
     """Its directory, or the address of its server."""
     node: NodeId = NO_NODE
-    """`NO_NODE` when not even that can be read."""
+    """The node's id; `NO_NODE` if it can't be read."""
     cluster_id: bytes = b""
     beginning: str = ""
     """The `--cluster` text; tells clusters apart that have no id yet."""
@@ -41,20 +41,20 @@ class Survivor(msgspec.Struct, frozen=True):
     last_index: Index = 0
     last_term: Term = 0
     commit: Index = 0
-    """Known to be committed."""
+    """The highest index known to be committed."""
     applied: Index = 0
     configuration: Configuration | None = None
-    """In force here: the newest in the log, committed or not."""
+    """The node's latest configuration, committed or not."""
     process: int | None = None
     """Process that uses the directory now."""
     whole: bool = True
     """Its log certainly holds all that the node had acknowledged."""
     unfit: str = ""
-    """Why the cluster can't go on from it; empty when it can."""
+    """Why the cluster can't be recovered from this node; empty if it can."""
 
     @property
     def end(self) -> tuple[Term, Index]:
-        """What elections compare."""
+        """Term and index of the last entry, as elections compare them."""
         return self.last_term, self.last_index
 
 
@@ -65,11 +65,11 @@ class Judgement(msgspec.Struct, frozen=True):
     chosen: Survivor | None
     """The safest one; None when none is fit."""
     configuration: Configuration
-    """In force there."""
+    """The chosen survivor's configuration."""
     missing: list[NodeId]
     """Voters whose log was not read, or does not count."""
     term: Term
-    """The greatest that any of the survivors knows."""
+    """The highest term that any survivor knows."""
 
     @property
     def majority(self) -> bool:
@@ -160,7 +160,7 @@ def _rank(survivor: Survivor) -> tuple[Term, Index, bool, Index, NodeId]:
 
 
 def _without_former(survivors: Iterable[Survivor]) -> list[Survivor]:
-    """Set survivors apart that missed a recovery: their cluster is no more (rule M4)."""
+    """Mark the survivors that missed an earlier recovery as unfit (rule M4)."""
     survivors = list(survivors)
     former = {id for s in survivors if s.configuration is not None for id in s.configuration.former}
     reason = "it belongs to the cluster as it was before a recovery, and counts no more"
@@ -194,7 +194,7 @@ def _check_one_cluster(survivors: Sequence[Survivor]) -> None:
 
 
 def survivor(report: Report) -> Survivor:
-    """Say what a data directory is worth."""
+    """Build a `Survivor` from the inspection of a data directory."""
     meta, start = report.meta, report.start
     if meta is None or start is None or not report.sound:
         finding = next((finding for finding in report.findings if finding.damage), None)

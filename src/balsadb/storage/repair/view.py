@@ -38,7 +38,7 @@ READ_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 class StoredEntryFailed(LocalFault):
-    """An entry of a stopped node's log has raised."""
+    """An entry of a stopped node's log raised an exception."""
 
     def __init__(self, failure: EntryFailed) -> None:
         super().__init__(f"{failure}\n{failure.fault.traceback}")
@@ -46,7 +46,7 @@ class StoredEntryFailed(LocalFault):
 
 
 def read_file(path: str, bytes_max: int = -1) -> bytes:
-    """Read a file, or its beginning, without the right or the wish to write it."""
+    """Read a file or its first `bytes_max` bytes, without needing write permission."""
     with open_whole(path) as file:
         return file.read(bytes_max)
 
@@ -65,7 +65,7 @@ def read_end(directory: str, store_id: bytes) -> LogEnd | None:
 def open_state(current: Current | None) -> Iterator[StateStore | None]:
     """Open a state for reading, leaving its directory as it is. None: there is none.
 
-    Raises DataError when it is damaged, or when a node that runs has gone on from it.
+    Raises DataError if it is corrupt, or if a running node has replaced its files.
     """
     if current is None or not os.path.exists(f"{current.path}/CURRENT"):
         yield None
@@ -93,8 +93,9 @@ def open_state(current: Current | None) -> Iterator[StateStore | None]:
 def committed_machine(
     group: str, meta: Meta, current: Current | None, *, whole_log: bool = False
 ) -> Iterator[StateMachine]:
-    """Yield the state machine as of the last entry that this node knows to be committed, or with `whole_log`
-    as if all were.
+    """Yield the state machine as of the last entry known to be committed.
+
+    With `whole_log`, all entries are applied.
 
     `group` is the directory of the Raft group. Raises DataError when log or state can't be trusted.
     """
