@@ -1,13 +1,13 @@
-"""The checksum of payloads: CRC-64 with the polynomial of Jones, the lowest bit of each byte first.
+"""The checksum of payloads: reflected CRC-64 with the Jones polynomial.
 
-A table takes a step for every byte, and a value has millions of them. So long data are first made short by
-operations on whole integers. Modulo the polynomial
+A lookup table takes one step per byte, and a value may have millions. So long inputs are first folded with
+big-integer operations. Modulo the polynomial
 
     x^8192 = x^1938 + x^1724 + x^1496 + x^1469 + x^1255 + x^1245 + x^498 + x^95
 
-holds, so a bit at the front may be taken away if it is added to the eight bits that many places behind it:
-all bits of a stretch at once. With squares on both sides the same is true of twice the distances, four times,
-and so on.
+holds, so a leading bit can be dropped if it is XORed into the eight later bits at the corresponding
+distances, and that can be done for a whole run of bits at once. Squaring both sides gives the same for twice
+the distances, four times, and so on.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from typing import Final
 _REFLECTED: Final = 0x95AC9329AC4BC9B5
 """The polynomial without x^64, its highest power in the lowest bit."""
 _DISTANCES: Final = (6254, 6468, 6696, 6723, 6937, 6947, 7694, 8097)
-"""8192 less each of the powers above."""
+"""8192 minus each exponent of the identity in the module's docstring."""
 _STEPS: Final = tuple([later - one for one, later in pairwise(_DISTANCES)][::-1])
-"""From each of them to the one before, from the greatest on."""
+"""The gaps between consecutive distances, from the greatest distance down."""
 _STRETCH: Final = 6248
-"""Bits that are taken away at a time: whole bytes that end before the least distance."""
+"""Bits folded at a time: whole bytes, fewer than the smallest distance."""
 _SHORT: Final = _STRETCH + _DISTANCES[-1]
-"""Fewer bits are left to the table."""
+"""Inputs with fewer bits than this go to the lookup table."""
 
 
 def _row(index: int) -> int:
@@ -47,7 +47,7 @@ def checksum(data: bytes, before: int = 0) -> int:
 
 
 def _shorten(bits: int, size: int) -> tuple[int, int]:
-    """Return fewer bits with the same remainder, and how many."""
+    """Fold the input into fewer bits with the same remainder; return them and their number."""
     doubled = max(0, (size // _SHORT).bit_length() - 1)
     while size >= _SHORT:
         while size < _SHORT << doubled:

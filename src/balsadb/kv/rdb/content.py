@@ -1,4 +1,4 @@
-"""What a payload holds, before it becomes the value of a key."""
+"""The decoded contents of an RDB payload, independent of how keys are stored."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from balsadb.kv.types.streams import Entry
 
 
 class Elements:
-    """A list, or a set, whose elements are all different."""
+    """The elements of a list, or the distinct members of a set."""
 
     __slots__ = ("elements", "kind")
 
@@ -34,7 +34,7 @@ class Fields:
     def __init__(self, values: dict[bytes, bytes], deadlines: dict[bytes, int]) -> None:
         self.values = values
         self.deadlines = deadlines
-        """At which true time some of the fields expire."""
+        """Wall-clock expiry times of the fields that have one."""
 
 
 class Consumer:
@@ -45,30 +45,30 @@ class Consumer:
     def __init__(self, name: bytes, seen_ms: int, active_ms: int, pending: list[bytes]) -> None:
         self.name = name
         self.seen_ms = seen_ms
-        """True time at which it asked last."""
+        """Wall-clock time of the consumer's last attempt to read."""
         self.active_ms = active_ms
-        """The same for when it got something last; -1 for never."""
+        """Wall-clock time of the last delivery to the consumer; -1 for never."""
         self.pending = pending
-        """Ids of the entries that are with it."""
+        """Ids of the consumer's pending entries."""
 
 
 UNTOLD: Final = -2
-"""What a group has read, as formats before Redis 7.0 say it: not at all."""
+"""The value of a group's entries-read counter in formats before Redis 7.0, which lack it."""
 
 
 class ReadingGroup:
-    """One group of a stream."""
+    """A consumer group of a stream."""
 
     __slots__ = ("consumers", "delivered", "name", "pending", "read")
 
     def __init__(self, name: bytes, delivered: bytes, read: int) -> None:
         self.name = name
         self.delivered = delivered
-        """The last id that it has got."""
+        """The id of the last entry delivered to the group."""
         self.read = read
-        """How many entries that were; -1 where that was not known, and `UNTOLD`."""
+        """The entries-read counter; -1 if unknown, `UNTOLD` if the format lacks it."""
         self.pending: dict[bytes, tuple[int, int]] = {}
-        """By id: the true time of the last delivery, and how many there were."""
+        """The pending entries by id: wall-clock time of the last delivery, and delivery count."""
         self.consumers: list[Consumer] = []
 
 
@@ -82,7 +82,7 @@ class Entries:
         self.last = last
         """The newest id that was ever given."""
         self.deleted = deleted
-        """The greatest one that was deleted."""
+        """The greatest id that was deleted."""
         self.added = added
         """How many entries were ever added."""
         self.groups: list[ReadingGroup] = []

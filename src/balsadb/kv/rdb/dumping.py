@@ -1,4 +1,4 @@
-"""Payloads that Redis reads: the plain forms, in the oldest version that has them."""
+"""Encodes values for Redis to read: in the plain encodings, with the oldest RDB version that has them."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.streams import FIRST, Entry, split_id
 
 OLDEST_VERSION: Final = 9
-"""That of Redis 5 and 6, whose streams have no counters."""
+"""The RDB version of Redis 5 and 6, whose streams have no counters."""
 VERSION: Final = 10
-"""That of Redis 7.0."""
+"""The RDB version of Redis 7.0."""
 VERSION_WITH_DEADLINES: Final = 12
-"""That of Redis 7.4, whose hashes have fields that expire."""
+"""The RDB version of Redis 7.4, which added hash field expiry."""
 _STRING, _LIST, _SET, _HASH, _SORTED_SET, _STREAM, _EXPIRING_HASH = 0, 1, 2, 4, 5, 19, 24
 _OLD_STREAM: Final = 15
 PLAIN_TYPES: Final = (_STRING, _LIST, _SET, _HASH, _SORTED_SET)
-"""Those that are the same in all versions."""
+"""The types whose encoding is the same in all versions."""
 _DOUBLE: Final = struct.Struct("<d")
 _STREAM_NODE_ENTRIES: Final = 100
-"""As many entries Redis keeps together."""
+"""Entries per stream node, as in Redis."""
 
 
 def dump(content: Content) -> bytes:
@@ -34,7 +34,7 @@ def dump(content: Content) -> bytes:
 
 
 def encode(content: Content, version: int, is_tight: bool = False) -> bytes:
-    """Return the type and the value in an RDB version; `is_tight` is about `packed.DISPUTED_SIZES`."""
+    """Encode a value with its type in an RDB version; for `is_tight` see `packed.DISPUTED_SIZES`."""
     if isinstance(content, bytes):
         parts = [bytes([_STRING]), write_string(content)]
     elif isinstance(content, Elements):
@@ -101,7 +101,7 @@ def _id(id: bytes) -> bytes:
 
 
 def _node(entries: list[Entry], is_tight: bool) -> bytes:
-    """Return the listpack of entries, whose ids stand there as differences to the first."""
+    """Return the listpack of a stream node, with ids stored as deltas from the first."""
     millis, number = split_id(entries[0][0])
     shared = entries[0][1][::2]
     words: list[bytes | int] = [len(entries), 0, len(shared), *shared, 0]

@@ -1,4 +1,4 @@
-"""Values out of payloads, in whatever form Redis up to 8.8 and Valkey up to 9.1 have written them."""
+"""Decodes RDB payloads, in every encoding of Redis up to 8.8 and Valkey up to 9.1."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from balsadb.kv.store.pages import LIST, SET
 from balsadb.kv.types.streams import FIRST, Entry, make_id, split_id
 
 DEADLINE_MAX: Final = 2**46 - 1
-"""Redis keeps the deadlines of fields in 46 bits."""
+"""Redis stores the expiry times of hash fields in 46 bits."""
 _ID_BYTES: Final = 16
 _PLAIN_NODE: Final = 1
-"""Stands before an element of a list that is too large for a listpack."""
+"""Marks a quicklist node that holds one element too large for a listpack."""
 _DELETED, _SAME_FIELDS = 1, 2
 """Flags of an entry in a stream's listpack."""
 _GROUPS_MAX: Final = 4_096
@@ -56,7 +56,7 @@ def load(body: bytes) -> Content:
 
 
 def read(reader: Reader) -> Content:
-    """Return the value that is all there is to read."""
+    """Read one value, which must extend to the end of the input."""
     kind = reader.number(1)
     if kind == KEY_METADATA and reader.level >= ROBUST:
         skip_key_metadata(reader)
@@ -224,7 +224,7 @@ def _stream(version: int, reader: Reader) -> Content:
     count, last = reader.length(), _id(reader)
     deleted, added = FIRST, count
     if version > 1:
-        _id(reader)  # the first entry's
+        _id(reader)  # the first entry's id, which is not needed
         deleted, added = _id(reader), _bounded(reader.length(), INTEGER_MAX)
     ids = [id for id, _ in entries]
     if count != len(entries) or ids != sorted(set(ids)) or (ids and ids[-1] > last):
@@ -243,7 +243,7 @@ def _stream(version: int, reader: Reader) -> Content:
 
 
 def skip_producers(reader: Reader) -> None:
-    """Pass by what a stream remembers for `XADD IDMP`, which there is not here."""
+    """Skip a stream's `XADD IDMP` state, which BalsaDB does not support."""
     reader.length()  # for how long
     reader.length()  # how many ids
     for _ in range(reader.length()):
@@ -252,7 +252,7 @@ def skip_producers(reader: Reader) -> None:
             reader.skip_string()
             _id(reader)
     reader.length()  # how many were added
-    reader.length()  # how many came twice
+    reader.length()  # number of duplicates
 
 
 def _id(reader: Reader) -> bytes:
@@ -268,7 +268,7 @@ def _entries(first: tuple[int, int], words: list[bytes], level: int) -> list[Ent
     for _ in range(count):
         flags = _number(words[at])
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
-        if level >= ROBUST:  # a difference of 2^63 and more stands there as a negative one
+        if level >= ROBUST:  # a delta of 2^63 or more is stored as a negative number
             millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))
         at += 3
@@ -354,4 +354,4 @@ _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
     26: lambda reader: _stream(4, reader),
     27: lambda reader: _stream(5, reader),
 }
-"""By the type that a payload begins with."""
+"""The decoder for each RDB type byte."""

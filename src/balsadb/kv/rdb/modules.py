@@ -1,4 +1,4 @@
-"""What modules of Redis store. Only the module knows what it means, but each field has a tag for its form."""
+"""Skips the data of Redis modules. It is opaque, but each field has a type tag that gives its length."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
 KEY_METADATA: Final = 243
-"""In Redis 8.6 and later, stands before the type of a key to which modules have attached something."""
+"""Opcode of Redis 8.6 and later that precedes the type of a key with module metadata."""
 _END, _SIGNED, _UNSIGNED, _FLOAT, _DOUBLE, _STRING = 0, 1, 2, 3, 4, 5
 _LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
@@ -17,14 +17,14 @@ def _name(bits: int, letters: int) -> str:
 
 
 def skip_record(reader: Reader) -> str:
-    """Pass by a value of a module, or a record that belongs to no key; return the name of its type."""
+    """Skip a module value or auxiliary record, and return the name of its type."""
     name = _name(reader.length() >> 10, 9)
     _skip_fields(reader)
     return name
 
 
 def skip_key_metadata(reader: Reader) -> list[str]:
-    """Pass by what follows `KEY_METADATA`; return the names of its classes."""
+    """Skip the data after `KEY_METADATA`, and return the names of its classes."""
     names: list[str] = []
     for _ in range(reader.length()):
         names.append(_name(reader.number(4) >> 8, 4))

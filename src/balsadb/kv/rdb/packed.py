@@ -1,4 +1,4 @@
-"""How Redis keeps small collections: listpacks, the older ziplists and zipmaps, and sets of integers."""
+"""Redis' compact encodings: listpacks, the older ziplists and zipmaps, and intsets."""
 
 from __future__ import annotations
 
@@ -9,16 +9,19 @@ from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
 _ELEMENTS_MAX: Final = 3 * ITEMS_MAX
-"""Of one list. A field of a hash takes up to three."""
+"""Maximum number of elements in one listpack, ziplist or zipmap. A hash field takes up to three."""
 _LISTPACK_HEADER: Final = 6
 _ZIPLIST_HEADER: Final = 10
 _END: Final = b"\xff"
 _MANY: Final = 65_535
-"""What stands for a count that does not fit."""
+"""The element count in a header when the real count does not fit."""
 _INTSET_HEADER: Final = 8
 DISPUTED_SIZES: Final = (16_383, 2_097_151, 268_435_455)
-"""Behind an element of such a size, older servers say the size with a leading 0. Redis 8.8 and Valkey 9.1 are
-tight: they leave it out. None of them reads the other form."""
+"""Listpack element sizes whose back-length has two encodings.
+
+Older servers write a leading 0 byte; Redis 8.8 and Valkey 9.1 omit it ("tight"). Neither reads the other
+form.
+"""
 
 
 def read_listpack(data: bytes, level: int = NEWEST) -> list[bytes]:
@@ -70,7 +73,7 @@ def _integer(data: bytes, start: int, size: int) -> tuple[bytes, int]:
 
 
 def _back_bytes(size: int, is_tight: bool) -> int:
-    """Return how many bytes say the size of an element behind it."""
+    """Return the length of the back-length field that follows an element of this size."""
     if size < 1 << 7:
         return 1
     return (size.bit_length() + 6) // 7 + (1 if size in DISPUTED_SIZES and not is_tight else 0)
@@ -82,7 +85,7 @@ def has_disputed_size(text: bytes) -> bool:
 
 
 def write_listpack(elements: list[bytes | int], is_tight: bool = False) -> bytes:
-    """Return a listpack; `is_tight` is about `DISPUTED_SIZES`."""
+    """Encode a listpack; for `is_tight` see `DISPUTED_SIZES`."""
     parts: list[bytes] = []
     for element in elements:
         part = _number(element) if isinstance(element, int) else _text(element)

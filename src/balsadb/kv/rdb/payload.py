@@ -1,4 +1,4 @@
-"""What stands around every payload: its version and a checksum."""
+"""The footer of a payload (RDB version and checksum), and the encoding of lengths and strings."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 
 VERSION_MAX: Final = 14
-"""That of Redis 8.8. Payloads of later versions are refused, as Redis does."""
+"""The RDB version of Redis 8.8. Payloads of later versions are refused, as Redis does."""
 VALKEY_VERSION: Final = 80
-"""That of Valkey 9.0 and 9.1. Up to version 11 Valkey writes what Redis does."""
+"""The RDB version of Valkey 9.0 and 9.1. Up to version 11 Valkey writes the same as Redis."""
 _VERSION_MAX_BEFORE_ROBUST: Final = 12
 _FOOTER_BYTES: Final = 10
 _BAD_PAYLOAD: Final = ErrorReply(b"ERR DUMP payload version or checksum are wrong")
 
 
 def seal(body: bytes, version: int) -> bytes:
-    """Return a payload: what it holds, the RDB version that has all of it, and the checksum."""
+    """Append the RDB version and the checksum to an encoded value."""
     body += version.to_bytes(2, "little")
     return body + checksum(body).to_bytes(8, "little")
 
@@ -37,7 +37,7 @@ def is_known(version: int, level: int = NEWEST) -> bool:
 
 
 def unseal(payload: bytes, level: int = NEWEST) -> bytes:
-    """Return what a payload holds. Raises CommandFailed when it is damaged or of a later version."""
+    """Strip a payload's footer. Raises CommandFailed if it is corrupt or of a later version."""
     if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
         raise CommandFailed(_BAD_PAYLOAD)
     if checksum(payload[:-8]) != int.from_bytes(payload[-8:], "little"):
@@ -46,7 +46,7 @@ def unseal(payload: bytes, level: int = NEWEST) -> bytes:
 
 
 def write_length(value: int) -> bytes:
-    """Return a length, or another number that is kept as one."""
+    """Encode a number in RDB's length encoding."""
     if value < 1 << 6:
         return bytes([value])
     if value < 1 << 14:

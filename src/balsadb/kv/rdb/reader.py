@@ -1,6 +1,6 @@
 """Lengths, strings and numbers out of a payload.
 
-Nothing in it is trusted: what ends too early or announces too much raises `BadPayloadError`.
+The input is untrusted: truncated data and excessive lengths raise `BadPayloadError`.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ UNLIMITED: Final = 2**62
 """The limits of `RESTORE` protect a node. A command-line tool needs none."""
 _DOUBLE: Final = struct.Struct("<d")
 _INTEGERS: Final = (1, 2, 4)
-"""Bytes of an integer that stands for a string, by its code."""
+"""Size in bytes of an integer-encoded string, by encoding code."""
 _COMPRESSED: Final = 3
 _NAN, _INFINITY, _MINUS_INFINITY = 253, 254, 255
 
 
 class BadPayloadError(ValueError):
-    """A payload is damaged, or of a kind that is not known."""
+    """A payload is corrupt, or of an unknown type."""
 
 
 class Reader:
@@ -35,11 +35,11 @@ class Reader:
         self._data = data
         self._at = 0
         self._room = room
-        """How many bytes compressed strings may still become."""
+        """Remaining budget for decompressed strings, in bytes."""
         self.items_max = items_max
         """How many elements a value may have."""
         self.level = level
-        """The feature level: what released versions refuse stays refused at theirs."""
+        """The feature level. At earlier levels, what the released versions refuse must stay refused."""
 
     @property
     def at_end(self) -> bool:
@@ -56,7 +56,7 @@ class Reader:
         return found
 
     def skip(self, size: int) -> None:
-        """Pass bytes by."""
+        """Skip `size` bytes."""
         self.take(size)
 
     def number(self, size: int) -> int:
@@ -64,7 +64,7 @@ class Reader:
         return int.from_bytes(self.take(size), "little")
 
     def length(self) -> int:
-        """Return a length, or another number that is kept as one."""
+        """Read a number in RDB's length encoding."""
         code, length = self._length()
         if code >= 0:
             raise BadPayloadError("a string stands for a length")
@@ -85,7 +85,7 @@ class Reader:
         return -1, int.from_bytes(self.take(8 if rest else 4), "big")
 
     def string(self) -> bytes:
-        """Return a string, which may stand there as an integer or compressed."""
+        """Read a string, which may be integer-encoded or compressed."""
         code, length = self._length()
         if code < 0:
             return self.take(length)
@@ -100,7 +100,7 @@ class Reader:
         return unpack(self.take(packed), size)
 
     def skip_string(self) -> None:
-        """Pass a string by without decompressing it."""
+        """Skip a string without decompressing it."""
         code, length = self._length()
         if code == _COMPRESSED:
             length = self.length()
@@ -127,7 +127,7 @@ class Reader:
 
 
 def unpack(data: bytes, size: int) -> bytes:
-    """Return what LZF has compressed, which must have a size."""
+    """Decompress LZF data, which must yield exactly `size` bytes."""
     found = bytearray()
     at = 0
     try:
@@ -149,7 +149,8 @@ def unpack(data: bytes, size: int) -> bytes:
                 raise BadPayloadError("a compressed string refers to what is before it")
             start = len(found) - back
             piece = found[start : start + count]
-            found += (piece * (count // len(piece) + 1))[:count]  # it may repeat what it has just added
+            # A back-reference may overlap its own output.
+            found += (piece * (count // len(piece) + 1))[:count]
     except IndexError:
         raise BadPayloadError("a compressed string ends too early") from None
     if len(found) != size or at != len(data):
