@@ -17,7 +17,7 @@ from balsadb.kv.apply.machine import CACHE_BYTES_MAX
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.server.runtime.memory import collect_in_small_steps
+from balsadb.server.runtime.memory import tune_garbage_collector
 from balsadb.storage.state.rocksdb import StateStore
 from loads import VALUE_BYTES
 
@@ -94,7 +94,7 @@ def measure_steps(directory: Path, keys: int) -> list[Step]:
     timings.
     """
     directory.mkdir(parents=True)
-    collect_in_small_steps(fully=False)
+    tune_garbage_collector(fully=False)
     state = StateStore(str(directory / "state"))
     try:
         cutter = _Cutter(state)

@@ -36,7 +36,7 @@ from balsadb.server.peers import joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
-from balsadb.server.peers.connections import STRANGERS_MAX, Peers
+from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.runtime import descriptors
@@ -44,7 +44,7 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
-from balsadb.server.runtime.memory import collect_in_small_steps, leaves_garbage
+from balsadb.server.runtime.memory import leaves_garbage, tune_garbage_collector
 from balsadb.server.runtime.native_disk import fastest_disk
 from balsadb.server.status.introspection import Introspection, Parts
 from balsadb.server.telemetry.event_log import event_log
@@ -107,7 +107,7 @@ class Node:
         protection.check(config)
         # Doubled: each peer has two connections, and with TLS as many unauthenticated and HTTP connections
         # again may be in their handshake.
-        others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + STRANGERS_MAX + HTTP_CONNECTIONS_MAX)
+        others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
         self.certificates, self.trust = make_certificates(config), make_trust(config)
         self._logins = await self._make_logins(stack)
@@ -134,7 +134,7 @@ class Node:
         await self._serve(stack)
         self._ask_in(stack)
         self._tell_start()
-        collect_in_small_steps(fully=leaves_garbage(loop))
+        tune_garbage_collector(fully=leaves_garbage(loop))
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
         """Create the driver, which runs the replica and writes its log, and the checkpoint writer."""

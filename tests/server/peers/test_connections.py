@@ -10,7 +10,7 @@ import uvloop
 
 from balsadb.raft.messages import Heartbeat
 from balsadb.server.peers.addresses import AddressBook
-from balsadb.server.peers.connections import STRANGERS_MAX, Peers
+from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Welcome, encode_handshake, encode_messages
 
 HEARTBEAT = Heartbeat(1, 2, 1, 0, 0)
@@ -55,10 +55,12 @@ def test_connections_without_a_hello_keep_no_member_out():
         await peers.start("127.0.0.1", 0)
         try:
             port = peers._server.sockets[0].getsockname()[1]
-            strangers = [await asyncio.open_connection("127.0.0.1", port) for _ in range(STRANGERS_MAX + 5)]
+            strangers = [
+                await asyncio.open_connection("127.0.0.1", port) for _ in range(UNAUTHENTICATED_MAX + 5)
+            ]
             for reader, _ in strangers[:5]:
                 assert not await asyncio.wait_for(_read(reader), 5)
-            assert len(peers.inbound) == STRANGERS_MAX
+            assert len(peers.inbound) == UNAUTHENTICATED_MAX
             for _, writer in strangers:
                 writer.close()
         finally:

@@ -194,7 +194,7 @@ def test_a_thread_reads_the_rest_of_slow_keys_and_all_others_for_a_while(reading
     read, state = reading
     state.key_seconds = 0.001
     assert [read(SHORT_KEYS_MAX), read(1)] == [False, False]
-    state.now += driver.SHY_FACTOR * SHORT_KEYS_MAX * state.key_seconds
+    state.now += driver.READ_BACKOFF_FACTOR * SHORT_KEYS_MAX * state.key_seconds
     state.key_seconds = 0.00001
     assert read(1)
 

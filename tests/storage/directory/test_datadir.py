@@ -8,7 +8,7 @@ from memory_files import MemoryFiles
 from wal_kit import Log, entry
 
 from balsadb.errors import DataError, StorageError, UsageError
-from balsadb.storage.directory.datadir import DataDirectory, Meta, check_rights
+from balsadb.storage.directory.datadir import DataDirectory, Meta, check_permissions
 from balsadb.storage.directory.meta import META_BYTES_MAX, decode_meta, encode_meta
 from balsadb.storage.io.files import OsFiles
 
@@ -252,10 +252,10 @@ def test_a_name_that_rocksdb_can_t_open_is_refused_before_anything_is_made(tmp_p
 def test_a_directory_that_every_user_can_access_gets_a_warning(tmp_path, directory, inner, said):
     path = tmp_path / "d"
     DataDirectory.open(str(path), OsFiles(), 1, CLUSTER).close()
-    assert check_rights(str(path)) is None
+    assert check_permissions(str(path)) is None
     (path / "group-0").mkdir(mode=0o700)
-    assert check_rights(str(path)) is None
+    assert check_permissions(str(path)) is None
     (path / "group-0").chmod(inner)
     path.chmod(directory)
-    warning = check_rights(str(path))
+    warning = check_permissions(str(path))
     assert warning is None if said is None else said in warning

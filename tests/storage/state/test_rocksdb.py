@@ -289,7 +289,7 @@ def test_a_written_checkpoint_is_in_a_file_and_no_other_is_left(store, path):
 def test_tables_have_the_format_that_every_version_reads(path):
     """Also those that RocksDB makes when it merges."""
     with contextlib.closing(StateStore(path)) as store:
-        for index in range(1, 2 * state_module.CHECKPOINTS_MERGED):
+        for index in range(1, 2 * state_module.LEVEL0_COMPACTION_FILES):
             put(store, index, a=b"1", **{f"k{index}": b"2"})
     formats = {table.read_bytes()[-12:-8] for table in Path(path).glob("*.sst")}
     assert formats == {state_module.TABLE_FORMAT.to_bytes(4, "little")}
@@ -353,7 +353,7 @@ def test_merging_checkpoints_comes_after_the_event_loop(store):
     index = 0
     while not found or min(found) <= ours:
         index += 1
-        assert index < 10 * state_module.CHECKPOINTS_MERGED, found
+        assert index < 10 * state_module.LEVEL0_COMPACTION_FILES, found
         put(store, index, a=b"1")
         threads = [
             path.parent for path in Path("/proc/self/task").glob("*/comm") if "rocksdb" in path.read_text()

@@ -94,7 +94,7 @@ class BackupSchedule:
         """Wall-clock time in the name of the newest known backup; older files need no check."""
         self._check_at_ms: Millis | None = 0
         """When to check the directory next (at startup and after a failure); None while it works."""
-        self._stand_back_ms = FIRST_PROBLEM_MS
+        self._backoff_ms = FIRST_PROBLEM_MS
         self._busy_since_ms: Millis | None = None
         """When this node first saw that another member is taking a backup."""
         self._stall_seconds = min(max(every_ms, LIMIT_MS_MIN) / 1000, STALL_SECONDS_MAX)
@@ -147,8 +147,8 @@ class BackupSchedule:
         if problem != self.problem:
             event_log.say("backup-failed", "warning", message=problem)
         self.problem, self.failed = problem, self.failed + 1
-        self._check_at_ms = self._clock.monotonic_ms() + min(self._stand_back_ms, self._every_ms)
-        self._stand_back_ms = PROBLEM_MS
+        self._check_at_ms = self._clock.monotonic_ms() + min(self._backoff_ms, self._every_ms)
+        self._backoff_ms = PROBLEM_MS
 
     async def look(self) -> None:
         """Take a backup if one is due and this node is the one to take it."""
@@ -209,7 +209,7 @@ class BackupSchedule:
         finally:
             self.busy = False
         self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
-        self.made, self._stand_back_ms = self.made + 1, FIRST_PROBLEM_MS
+        self.made, self._backoff_ms = self.made + 1, FIRST_PROBLEM_MS
         took_ms = self._clock.monotonic_ms() - began_ms
         event_log.say("backup", file=saved.path, index=saved.index, bytes=saved.length, took_ms=took_ms)
         if saved.retention and saved.retention != self.retention:

@@ -37,7 +37,7 @@ class Access:
 
     def knows(self, request: web.Request) -> bool:
         """Tell whether the caller may read data, assuming that it has logged in if that is required."""
-        return self._open or _is_certain(request) or (self.asks and not self._needs_certificate)
+        return self._open or _has_certificate(request) or (self.asks and not self._needs_certificate)
 
     def trusts(self, request: web.Request) -> bool:
         """Tell whether the caller may also write data, assuming that it has logged in if that is required.
@@ -45,7 +45,7 @@ class Access:
         If certificates are the only client authentication, connecting over loopback is not enough.
         """
         if self._needs_certificate and not self.asks:
-            return _is_certain(request)
+            return _has_certificate(request)
         return self.knows(request)
 
     async def log_in(self, request: web.Request, argv: Sequence[bytes]) -> Callable[[], ErrorReply | None]:
@@ -76,7 +76,7 @@ def refuse(refusal: ErrorReply, challenge: Mapping[str, str] = BASIC) -> web.Res
     return web.Response(text=text, status=403 if text.startswith("NOPERM") else 503)
 
 
-def _is_certain(request: web.Request) -> bool:
+def _has_certificate(request: web.Request) -> bool:
     """Tell whether the caller presented a client certificate."""
     return request.transport is not None and bool(request.transport.get_extra_info("peercert"))
 

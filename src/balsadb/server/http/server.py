@@ -66,7 +66,7 @@ _PAGE: Final[web.AppKey[Page]] = web.AppKey("page")
 BACKUP: Final = (b"RAFT", b"BACKUP")
 """The command whose ACL permission a user needs to fetch a backup."""
 
-_FIGURES_HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+_NO_CACHE_HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
 
 
 def create_app(
@@ -90,7 +90,7 @@ def create_app(
         app[_BACKUPS] = backups
         app.router.add_post("/backup", _backup)
     if introspection is not None:
-        _add_figures(app, introspection)
+        _add_monitoring(app, introspection)
     if console is None:
         app.router.add_get("/session", _no_session, allow_head=False)
     else:
@@ -102,7 +102,7 @@ def create_app(
     return app
 
 
-def _add_figures(app: web.Application, introspection: Introspection) -> None:
+def _add_monitoring(app: web.Application, introspection: Introspection) -> None:
     app[_INTROSPECTION], app[_METRICS], app[_PAGE] = introspection, Metrics(introspection), Page()
     app[_EVENTS] = events = Events(introspection)
     for path in app[_PAGE].files:
@@ -245,7 +245,7 @@ async def _download(request: web.Request) -> web.StreamResponse:
     if isinstance(refuse, web.Response):
         return refuse
     name = time.strftime("balsadb-%Y%m%dT%H%M%SZ.balsa", time.gmtime())
-    headers = {"Content-Disposition": f'attachment; filename="{name}"', **_FIGURES_HEADERS}
+    headers = {"Content-Disposition": f'attachment; filename="{name}"', **_NO_CACHE_HEADERS}
     return await _send(request, request.app[_BACKUPS].file(), refuse, headers)
 
 
@@ -282,13 +282,13 @@ async def _send(
 
 
 async def _metrics(request: web.Request) -> web.Response:
-    headers = {**_FIGURES_HEADERS, "Content-Type": CONTENT_TYPE}
+    headers = {**_NO_CACHE_HEADERS, "Content-Type": CONTENT_TYPE}
     return web.Response(body=request.app[_METRICS].text(), headers=headers)
 
 
 async def _status(request: web.Request) -> web.Response:
     body = msgspec.json.encode(request.app[_INTROSPECTION].status())
-    headers = {**_FIGURES_HEADERS, "Content-Type": "application/json"}
+    headers = {**_NO_CACHE_HEADERS, "Content-Type": "application/json"}
     return web.Response(body=msgspec.json.format(body, indent=2) + b"\n", headers=headers)
 
 

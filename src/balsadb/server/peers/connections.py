@@ -44,7 +44,7 @@ from balsadb.wire.transfer import Transfer
 
 OUTBOX_BYTES_MAX: Final = 32 * 1024 * 1024
 """Unsent bytes to one peer; past it messages to it are dropped."""
-STRANGERS_MAX: Final = 32
+UNAUTHENTICATED_MAX: Final = 32
 """Inbound connections allowed beyond two per peer.
 
 At the limit the oldest one without a hello is closed, or else the newest: unauthenticated connections must
@@ -240,7 +240,7 @@ class Peers:
             self._server = TlsListener(
                 self.trust.certificates,
                 lambda: _Inbound(self),
-                lambda: STRANGERS_MAX,
+                lambda: UNAUTHENTICATED_MAX,
                 lambda why: self.trust.refuse("tls", why),
             )
             await self._server.start(host, port, BACKLOG)
@@ -312,7 +312,7 @@ class Peers:
 
     def make_room(self) -> None:
         """Close one inbound connection if the limit is exceeded."""
-        if len(self.inbound) > 2 * len(self._addresses) + STRANGERS_MAX:
+        if len(self.inbound) > 2 * len(self._addresses) + UNAUTHENTICATED_MAX:
             victim = next((peer for peer in self.inbound if not peer.greeted), list(self.inbound)[-1])
             if victim.transport is not None:
                 victim.transport.abort()

@@ -19,7 +19,7 @@ from balsadb.kv.store.checkpoint import Batch, Checkpoint
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.failure import stop_process
-from balsadb.server.runtime.memory import leaves_garbage, spare_what_lives
+from balsadb.server.runtime.memory import freeze_live_objects, leaves_garbage
 from balsadb.server.telemetry.counters import Histogram
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
@@ -104,7 +104,7 @@ class CheckpointWriter:
         traverse them as young objects once they hold a million records, which takes a second.
         """
         if not leaves_garbage(self._loop):
-            spare_what_lives()
+            freeze_live_objects()
         self._go_on()
 
     @property

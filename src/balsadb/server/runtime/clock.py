@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
-_STEADY: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_MONOTONIC: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """On Linux, the monotonic clock that keeps running during suspend.
 
 Otherwise a suspend would extend TTLs and make stale data look fresh.
@@ -17,7 +17,7 @@ class Clock:
 
     def monotonic_ms(self) -> int:
         """Return monotonic milliseconds, for timeouts and TTLs (rule S6)."""
-        return time.clock_gettime_ns(_STEADY) // 1_000_000
+        return time.clock_gettime_ns(_MONOTONIC) // 1_000_000
 
     def wall_ms(self) -> int:
         """Return milliseconds since the Unix epoch; only dates depend on it (rule S6)."""

@@ -21,7 +21,7 @@ from balsadb.replica.limits import staggered
 from balsadb.server.config import ServeConfig
 from balsadb.server.runtime.driver import TICK_SECONDS
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.storage.directory.datadir import DataDirectory, check_rights
+from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.rocksdb import StateDirectory
@@ -44,7 +44,7 @@ class NodeData:
         files = self.files = OsFiles()
         self.directory = DataDirectory.open(config.data_dir, files, config.id, config.cluster_text)
         stack.callback(self.directory.close)
-        if warning := check_rights(config.data_dir):
+        if warning := check_permissions(config.data_dir):
             event_log.caution(warning)
         segment_bytes = min(64 * 1024 * 1024, config.snapshot_log_bytes // 4)
         self.states = StateDirectory(files, self.directory.state_path, config.block_cache_bytes)

@@ -44,7 +44,7 @@ FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
 READ_SECONDS_MAX: Final = 0.0002
 READ_KEY_SECONDS_MAX: Final = 0.00003
 """Time budget of a prefetch on the event loop, fixed and per key. A slower one missed the page cache."""
-SHY_FACTOR: Final = 30
+READ_BACKOFF_FACTOR: Final = 30
 """After a slow prefetch, a thread does the reads for this multiple of its duration.
 
 This bounds the share of time for which the loop blocks on the disk.
@@ -394,7 +394,7 @@ class Driver:
                 _stop(error)
             took = seconds() - began
             if took > patience:
-                self._read_from = began + SHY_FACTOR * took
+                self._read_from = began + READ_BACKOFF_FACTOR * took
             if done:
                 self.replica.prefetched(prefetch, records)
                 self.wake()

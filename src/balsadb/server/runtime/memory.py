@@ -42,16 +42,16 @@ def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
     return not type(loop).__module__.startswith("uvloop")
 
 
-def collect_in_small_steps(*, fully: bool) -> None:
+def tune_garbage_collector(*, fully: bool) -> None:
     """Tune the garbage collector for a server that has finished starting.
 
     `fully` enables occasional full collections.
     """
     gc.collect()
-    spare_what_lives()
+    freeze_live_objects()
     gc.set_threshold(COLLECTION_AFTER, OLDER_COLLECTIONS_AFTER, FULL_COLLECTIONS_AFTER if fully else NEVER)
 
 
-def spare_what_lives() -> None:
+def freeze_live_objects() -> None:
     """Exclude all existing objects from future garbage collections."""
     gc.freeze()

@@ -37,7 +37,7 @@ ABANDONED_SECONDS: Final = 3_600
 """A partial file or upload that has been idle for this long is taken to be abandoned."""
 EXPANSION_MAX: Final = 4
 """A backup may be this many times larger than the state on disk, which has key prefix compression."""
-PROCESSOR_SHARE: Final = 0.25
+CPU_SHARE: Final = 0.25
 """CPU share of a backup. A low priority is not enough where all processes share a CPU quota."""
 _DIFFERS: Final = "what was written is not what is there"
 
@@ -215,7 +215,7 @@ class Directory:
 
 
 class Throttle:
-    """Limits this process to `PROCESSOR_SHARE` of one CPU."""
+    """Limits this process to `CPU_SHARE` of one CPU."""
 
     def __init__(self) -> None:
         self._used = time.process_time()
@@ -223,7 +223,7 @@ class Throttle:
     def rest(self) -> None:
         """Sleep in proportion to the CPU time used since the last call."""
         before, self._used = self._used, time.process_time()
-        time.sleep(max(REST_SECONDS, (self._used - before) * (1 / PROCESSOR_SHARE - 1)))
+        time.sleep(max(REST_SECONDS, (self._used - before) * (1 / CPU_SHARE - 1)))
 
 
 class _Pace:

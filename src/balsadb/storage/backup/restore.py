@@ -30,7 +30,7 @@ from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.backup.file import BackupReader, Pair, Summary, open_backup, verify_backup
-from balsadb.storage.directory.datadir import RESTORING, check_name, draw_store_id
+from balsadb.storage.directory.datadir import RESTORING, check_name, random_store_id
 from balsadb.storage.directory.meta import Meta, encode_meta
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import Files
@@ -77,7 +77,7 @@ def restore(
             raise StorageError(f"{directory}: {free} bytes are free and the backup has {summary.length}")
         try:
             files.make_directories(work)
-            meta = Meta(node, draw_store_id(), cluster_text)
+            meta = Meta(node, random_store_id(), cluster_text)
             _make(files, work, backup, summary, meta, members, seconds)
             _hand_over(directory, RESTORING)
             for name in ("group-0", "META"):

@@ -28,7 +28,7 @@ from balsadb.storage.wal.recovery import REPLACE, RESTORE
 __all__ = ["DataDirectory", "Meta"]
 
 
-def draw_store_id() -> bytes:
+def random_store_id() -> bytes:
     """Return a new identity for a data directory."""
     return secrets.token_bytes(STORE_ID_BYTES)
 
@@ -60,7 +60,7 @@ def check_ours(path: str, files: Files) -> None:
         )
 
 
-def check_rights(path: str) -> str | None:
+def check_permissions(path: str) -> str | None:
     """Return a warning if every local user can read or write the data directory.
 
     This is not an error, because container volumes often have such permissions and no other users.
@@ -103,7 +103,7 @@ class DataDirectory:
         node_id: NodeId,
         cluster_text: str,
         *,
-        new_store_id: Callable[[], bytes] = draw_store_id,
+        new_store_id: Callable[[], bytes] = random_store_id,
     ) -> DataDirectory:
         """Lock the directory, and durably increment the boot counter (rule P2).
 

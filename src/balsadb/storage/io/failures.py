@@ -13,15 +13,15 @@ from typing import Final
 from balsadb.errors import DataError, LocalFault, StorageError
 
 _ROOM: Final = "make room there, but not in the data directory, and start the node again"
-_RIGHTS: Final = "the data directory and all that is in it must belong to the user that runs the node"
+_PERMISSIONS: Final = "the data directory and all that is in it must belong to the user that runs the node"
 _REMEDIES: Final = {
     errno.ENOSPC: _ROOM,
     errno.EDQUOT: _ROOM,
     errno.EFBIG: "raise the limit on the size of files (ulimit -f)",
     errno.EMFILE: "raise the limit on open files (ulimit -n)",
     errno.ENFILE: "the whole system has too many files open",
-    errno.EACCES: _RIGHTS,
-    errno.EPERM: _RIGHTS,
+    errno.EACCES: _PERMISSIONS,
+    errno.EPERM: _PERMISSIONS,
     errno.EROFS: "the system's log tells why; after an error of the disk it is often mounted so",
     errno.EIO: "the disk fails: see the system's log, and save the data directory before anything else",
 }

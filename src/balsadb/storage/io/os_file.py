@@ -15,7 +15,7 @@ from balsadb.storage.io.failures import failure
 IOV_MAX: Final = 1024
 """Buffers that one `pwritev` takes (rule W4); Linux and macOS agree on it."""
 
-_NOT_TO_BE_HAD: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+_UNSUPPORTED: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 """The errors of a file system that does not support preallocation."""
 
 
@@ -52,7 +52,7 @@ class OsFile:
         try:
             os.posix_fallocate(self._descriptor, 0, length)
         except OSError as error:
-            if error.errno in _NOT_TO_BE_HAD:
+            if error.errno in _UNSUPPORTED:
                 return False
             raise failure("reserve", self._path, error) from error
         return True

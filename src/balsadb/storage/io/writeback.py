@@ -37,11 +37,11 @@ def sync_file_range() -> Callable[[int, int, int, int], int] | None:
 class Writeback:
     """A thread that starts the writeback of a directory's new files while they are being written."""
 
-    def __init__(self, directory: str, suffix: str, is_merging: Callable[[], bool]) -> None:
-        """`is_merging` is called in that thread to tell whether a compaction or flush is still active."""
+    def __init__(self, directory: str, suffix: str, is_compacting: Callable[[], bool]) -> None:
+        """`is_compacting` is called in that thread to tell whether a compaction or flush is still active."""
         self._directory = directory
         self._suffix = suffix
-        self._is_merging = is_merging
+        self._is_compacting = is_compacting
         self._call = sync_file_range()
         self._closing = False
         self._changed = 0
@@ -71,7 +71,7 @@ class Writeback:
         followed: dict[int, int] = {}
         """Bytes already submitted for writeback, by descriptor, oldest file first."""
         try:
-            while not self._closing and self._is_merging():
+            while not self._closing and self._is_compacting():
                 for descriptor, handed in followed.items():
                     size = os.fstat(descriptor).st_size
                     if size > handed:

@@ -70,14 +70,14 @@ NEXT_CHECKPOINT = "next-cut"
 """Name of a file that older versions made for each checkpoint, and that one may have left behind."""
 PART_REST_SECONDS = 0.0001
 """Pause after each part of a checkpoint."""
-CHECKPOINTS_MERGED = 16
+LEVEL0_COMPACTION_FILES = 16
 """Level-0 files (one per checkpoint) that trigger a compaction.
 
 A compaction may rewrite the whole state: with a million keys, 8 files cost nearly twice as much and 4 six
 times. But a lookup must check each file.
 """
-CHECKPOINTS_UNMERGED_SLOW = 48
-CHECKPOINTS_UNMERGED_MAX = 64
+LEVEL0_SLOWDOWN_FILES = 48
+LEVEL0_STOP_FILES = 64
 """Numbers of level-0 files at which RocksDB slows and stops writes, which delays the next checkpoint."""
 FILE_BYTES = 8 * 1024 * 1024
 """Target size of compaction output files.
@@ -99,17 +99,17 @@ not read in a snapshot.
 """
 BLOOM_BITS = 10
 """Bits per key of the Bloom filters, which gives 1 % false positives."""
-MERGED_BYTES_MAX = 800 * 1024 * 1024
+COMPACTION_BYTES_MAX = 800 * 1024 * 1024
 """Compaction rate limit in bytes per second.
 
 RocksDB lowers it to a twentieth when that is enough. Unlimited, compaction took half a CPU and all of the
 disk for seconds.
 """
-MERGED_SLICE_US = 10_000
-MERGED_FAIRNESS = 10
+COMPACTION_SLICE_US = 10_000
+COMPACTION_FAIRNESS = 10
 """RocksDB's default: one in ten low-priority requests goes first."""
 
-MERGING_NICER = 10
+COMPACTION_NICENESS = 10
 """Niceness of the compaction threads relative to the event loop.
 
 On busy CPUs they get a tenth of one instead of half. With 19 they were starved and fell seconds behind.
@@ -171,7 +171,7 @@ class StateStore:
         # from a file that includes neither the cache nor the filters.
         self._options = options = _options(block_cache_bytes)
         self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
-        _stand_back()
+        _lower_thread_priority()
         self._write_options = how = WriteOptions()
         how.disable_wal = how.no_slowdown = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
         self._writing = threading.Lock()
@@ -303,7 +303,7 @@ class StateStore:
         """
         with self._writing:
             self._whole = False
-            _keep_for_ever(self._database)
+            _keep_alive(self._database)
             try:
                 for part in checkpoint.parts:
                     self._take(part)
@@ -313,9 +313,9 @@ class StateStore:
                 self._database.flush(True)  # releases the GIL while it waits
             except Exception as error:
                 raise self._refusal("write", error) from error
-            _keep_for_ever(self._database, no_longer=True)
+            _keep_alive(self._database, no_longer=True)
             self._whole = True
-        _stand_back()
+        _lower_thread_priority()
         if self._writeback is not None:
             self._writeback.look()
         return checkpoint.size
@@ -402,15 +402,15 @@ class StateStore:
         return state_failure(what, self._name, str(error).replace(self.path, self._name))
 
 
-def _keep_for_ever(database: Rdict, *, no_longer: bool = False) -> None:
+def _keep_alive(database: Rdict, *, no_longer: bool = False) -> None:
     """Leak a reference, so that the database is not closed even at interpreter exit."""
     change = ctypes.pythonapi.Py_DecRef if no_longer else ctypes.pythonapi.Py_IncRef
     change(ctypes.py_object(database))
 
 
-def _stand_back() -> None:
+def _lower_thread_priority() -> None:
     """Lower the priority of RocksDB's threads. Call it repeatedly, since they are started on demand."""
-    nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + MERGING_NICER
+    nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + COMPACTION_NICENESS
     with contextlib.suppress(OSError):  # other systems have no such directory, and a thread may have ended
         for thread in os.listdir(_THREADS):
             with open(f"{_THREADS}/{thread}/comm", "rb") as file:
@@ -422,14 +422,14 @@ def _options(block_cache_bytes: int) -> Options:
     options = Options(raw_mode=True)
     options.create_if_missing(True)
     options.set_paranoid_checks(True)
-    options.set_level_zero_file_num_compaction_trigger(CHECKPOINTS_MERGED)
-    options.set_level_zero_slowdown_writes_trigger(CHECKPOINTS_UNMERGED_SLOW)
-    options.set_level_zero_stop_writes_trigger(CHECKPOINTS_UNMERGED_MAX)
+    options.set_level_zero_file_num_compaction_trigger(LEVEL0_COMPACTION_FILES)
+    options.set_level_zero_slowdown_writes_trigger(LEVEL0_SLOWDOWN_FILES)
+    options.set_level_zero_stop_writes_trigger(LEVEL0_STOP_FILES)
     options.set_write_buffer_size(CHECKPOINT_BYTES_MAX)
     options.set_max_background_jobs(2)
     # Write in small pieces: WAL syncs queue behind other writes.
     options.set_writable_file_max_buffer_size(HANDED_BYTES)
-    options.set_auto_tuned_ratelimiter(MERGED_BYTES_MAX, MERGED_SLICE_US, MERGED_FAIRNESS)
+    options.set_auto_tuned_ratelimiter(COMPACTION_BYTES_MAX, COMPACTION_SLICE_US, COMPACTION_FAIRNESS)
     options.set_target_file_size_base(FILE_BYTES)
     # Compression would take a quarter of the compaction time, and event loop time for each checkpoint.
     options.set_compression_type(DBCompressionType.none())
