@@ -16,7 +16,4 @@
 
 Each imports only those below it. Everything here is I/O and wiring: the decisions, which must be
 deterministic, are made by the replica. docs/architecture/server.md describes how the parts work together.
-
-Nothing is decided here that could differ between two runs of the same inputs: that is the replica's part.
-docs/architecture/server.md tells how the parts work together.
 """

@@ -147,7 +147,7 @@ class SnapshotSender:
                     event_log.say("state-sent", peer=follower, goes_on_from=index, seconds=seconds)
                     break
                 except (OSError, ProtocolError, TimeoutError) as error:
-                    problem = f"the state could not be sent: {error or 'no answer'}"
+                    problem = f"the snapshot could not be sent: {error or 'no answer'}"
                     event_log.say(
                         "state-not-sent", "warning", peer=follower, attempt=attempt + 1, message=problem
                     )
@@ -202,7 +202,7 @@ class SnapshotSender:
             if isinstance(answer, Installed):
                 return answer.index
             if not isinstance(answer, Resume):
-                raise ProtocolError("the answer to an offer is neither a place nor an index")
+                raise ProtocolError("the answer to an offer is neither a position nor an index")
             await self._stream(follower, line, copy, answer)
             end = await line.receive(INSTALL_SECONDS_MAX)
             if not isinstance(end, Installed):
@@ -266,7 +266,7 @@ class SnapshotReceiver:
             return Installed(self._driver.replica.machine.applied_index)
         self._check_use(offer)
         if self._installing:
-            raise ProtocolError("a state is being installed")
+            raise ProtocolError("a snapshot is being installed")
         if self._owner is not None:
             self._owner.close()
         self._owner, self._incoming = owner, None
@@ -330,7 +330,7 @@ class SnapshotReceiver:
     def _check_use(self, offer: Offer) -> None:
         """Refuse a snapshot that is older than the start of the local log; this node needs a newer one."""
         if not self._driver.replica.node.core.wants(offer.index):
-            raise ProtocolError("the state is older than the beginning of the log")
+            raise ProtocolError("the snapshot is older than the beginning of the log")
 
     def _of(self, owner: Inbox) -> Incoming:
         """Return this connection's transfer. Raises ProtocolError if another one has superseded it."""
@@ -406,7 +406,7 @@ class Inbox:
                 if answer is not None:
                     self._answer(answer)
         except (LocalFault, ProtocolError, OSError) as error:
-            why = f"a transfer of the state ended: {error or 'nothing came any more'}"
+            why = f"a snapshot transfer ended: {error or 'nothing came any more'}"
             event_log.say("state-not-received", "warning", message=why)
         finally:
             self._receiver.left(self)

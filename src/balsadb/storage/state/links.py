@@ -3,8 +3,6 @@
 A table is immutable once the manifest lists it, and exists until a later manifest drops it. So the tables are
 linked, then the manifest is copied, then any tables created meanwhile are linked. RocksDB can do this itself,
 but rocksdict holds the GIL while it waits for the disk.
-
-RocksDB can do the same itself, but rocksdict holds Python's lock while it waits for the disk.
 """
 
 from __future__ import annotations
