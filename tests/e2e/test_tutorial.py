@@ -1,0 +1,70 @@
+"""The steps of docs/tutorial.md. A `LocalCluster` on free ports stands in for `balsadb demo`."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from balsadb import BlockingClerk, ClerkOptions
+from balsadb.testing import LocalCluster
+from operations_page import Block, Step, read, steps
+
+TEXT = (Path(__file__).parents[2] / "docs" / "tutorial.md").read_text()
+PROGRAMS = {"balsadb": [sys.executable, "-m", "balsadb"], "python": [sys.executable]}
+
+
+def start(step: Step, directory: Path, **variables: str) -> subprocess.Popen[str]:
+    program, *arguments = shlex.split(step.command)
+    return subprocess.Popen(
+        [*PROGRAMS[program], *arguments],
+        cwd=directory,
+        env=os.environ | variables,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+
+
+def run(step: Step, directory: Path, servers: str) -> None:
+    """Run a command, which must succeed and print what the page shows."""
+    process = start(step, directory, BALSADB_SERVERS=servers)
+    printed = process.communicate()[0].splitlines()
+    assert process.returncode == 0, step.command
+    assert not step.shown or printed == step.shown, step.command
+
+
+def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_path):
+    demo, put, get, status, produce, kill, work, backup, verify, restore, serve, *reads = steps(TEXT)
+    assert (demo.command, kill.command) == ("balsadb demo", "kill -9 PID")
+    programs = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
+    for step, program in zip((produce, work), programs, strict=True):
+        # The producer waits for its input to close instead of sleeping, so the kill follows job 1.
+        source = "\n".join(program.lines).replace("time.sleep(0.3)", "__import__('sys').stdin.read()")
+        (tmp_path / step.command.split()[-1]).write_text(source)
+
+    with LocalCluster(nodes=3) as cluster:
+        servers = ",".join(cluster.servers)
+        for step in (put, get, status):
+            run(step, tmp_path, servers)
+        with start(produce, tmp_path, BALSADB_SERVERS=servers) as producer:
+            assert producer.stdout.readline() == "queued 1\n"
+            cluster.kill(cluster.wait_leader())
+            assert producer.communicate()[0].splitlines()[-1] == "queued 100"
+        for step in (work, backup, verify):
+            run(step, tmp_path, servers)
+
+    run(restore, tmp_path, servers)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    with start(serve, tmp_path, BALSADB_LISTEN=address, BALSADB_HTTP_LISTEN="off") as node:
+        try:
+            with BlockingClerk(address, timeout=60, options=ClerkOptions(fail_fast=False)) as clerk:
+                clerk.exists("greeting")  # waits until the node serves
+            for step in reads:
+                run(step, tmp_path, address)
+        finally:
+            node.terminate()
