@@ -10,7 +10,7 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import Verdict, final, joint, planned
 from balsadb.raft.messages import ChangeRequest, ChangeResponse, Heartbeat, Removed
 from balsadb.raft.types import EntryKind, Member
-from balsadb.replica.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, Wish, parse
+from balsadb.replica.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, ChangeGoal, parse
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
@@ -48,13 +48,13 @@ def bring(rig: Rig, configuration, index: int) -> None:
 @pytest.mark.parametrize(
     ("text", "wish"),
     [
-        ("RAFT ADD 4 h:8 h:7", Wish(add=(NEW,))),
-        ("raft add 5 i:8 i:7 4 h:8 h:7", Wish(add=(NEW, Member(5, "i:8", "i:7")))),
-        ("RAFT REMOVE 3", Wish(remove=(3,))),
-        ("RAFT REMOVE 3 2", Wish(remove=(2, 3))),
-        ("RAFT REPLACE 3 4 h:8 h:7", Wish(add=(NEW,), remove=(3,))),
-        ("RAFT TRANSFER", Wish(transfer=True)),
-        ("RAFT TRANSFER 2", Wish(transfer=True, successor=2)),
+        ("RAFT ADD 4 h:8 h:7", ChangeGoal(add=(NEW,))),
+        ("raft add 5 i:8 i:7 4 h:8 h:7", ChangeGoal(add=(NEW, Member(5, "i:8", "i:7")))),
+        ("RAFT REMOVE 3", ChangeGoal(remove=(3,))),
+        ("RAFT REMOVE 3 2", ChangeGoal(remove=(2, 3))),
+        ("RAFT REPLACE 3 4 h:8 h:7", ChangeGoal(add=(NEW,), remove=(3,))),
+        ("RAFT TRANSFER", ChangeGoal(transfer=True)),
+        ("RAFT TRANSFER 2", ChangeGoal(transfer=True, successor=2)),
     ],
 )
 def test_a_wish_is_read_from_its_words(text, wish):

@@ -115,7 +115,7 @@ def test_keys_of_another_state_are_not_taken(rig):
     rig.replica.submit(read_of("a"))
     rig.turn()
     prefetch = rig.prefetches.pop()
-    rig.replica._executor.prefetcher.begin_anew()
+    rig.replica._executor.prefetcher.reset()
     rig.replica.prefetched(prefetch, [(b"of another state", 1, 0)])
     assert rig.machine.store.get(b"a")[0] == b"v"
 

@@ -160,7 +160,7 @@ def test_an_entry_of_a_later_term_proves_death_and_the_requests_go_first_again(n
     proposals.flush(0, disk_idle=True)
     node.term = 6
     proposals.add(write("b"))
-    assert proposals.bury(6)
+    assert proposals.discard_dead(6)
     proposals.flush(1, disk_idle=True)
     payload, term = node.proposed[-1]
     batch = decode_batch(payload)
@@ -171,7 +171,7 @@ def test_an_entry_of_a_later_term_proves_death_and_the_requests_go_first_again(n
 def test_an_entry_of_the_same_term_proves_nothing(node, proposals):
     proposals.add(write("a"))
     proposals.flush(0, disk_idle=True)
-    assert not proposals.bury(5)
+    assert not proposals.discard_dead(5)
     proposals.flush(1, disk_idle=True)
     assert len(node.proposed) == 1
 
@@ -183,7 +183,7 @@ def test_what_ran_before_the_term_ended_is_not_proposed_again(node, proposals):
     proposals.flush(1, disk_idle=True)
     assert [request.commands[0][1] for request, _ in proposals.ran(1, ["ok"], 2)] == [b"a"]
     node.term = 6
-    proposals.bury(6)
+    proposals.discard_dead(6)
     proposals.flush(3, disk_idle=True)
     batch = decode_batch(node.proposed[-1][0])
     assert batch.sequence == 2
@@ -195,11 +195,11 @@ def test_an_answered_request_of_a_dead_payload_is_not_proposed_again(node, propo
     proposals.add(late)
     proposals.add(open_)
     proposals.flush(0, disk_idle=True)
-    flying, waiting = proposals.tick(20)
-    assert (flying, waiting) == ([late], [])
+    in_flight, waiting = proposals.tick(20)
+    assert (in_flight, waiting) == ([late], [])
     late.replies = ["unknown"]
     node.term = 6
-    proposals.bury(6)
+    proposals.discard_dead(6)
     proposals.flush(21, disk_idle=True)
     batch = decode_batch(node.proposed[-1][0])
     assert [command[1] for command in batch.commands] == [b"open"]

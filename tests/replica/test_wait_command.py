@@ -13,7 +13,7 @@ from replica.rig import Rig, write_of
 def wait(rig: Rig, words: str, after: Request | None = None) -> Request:
     """Submit a WAIT or WAITAOF on the connection of another request."""
     order = write_of("k").order if after is None else after.order
-    request = Request(order, RequestKind.COPIES, [words.encode().split()], (), 1, 0)
+    request = Request(order, RequestKind.WAIT, [words.encode().split()], (), 1, 0)
     rig.replica.submit(request)
     rig.turn()
     return request

@@ -276,7 +276,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         try:
             reply = await call.owner
         except ReplyLost:
-            if operation.says_nothing:
+            if operation.reply_optional:
                 return self._read(operation, None)
             raise
         except asyncio.CancelledError:
@@ -330,7 +330,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             raise
         return [
             answer
-            if isinstance(answer, BaseException) and not (isinstance(answer, ReplyLost) and part.says_nothing)
+            if isinstance(answer, BaseException)
+            and not (isinstance(answer, ReplyLost) and part.reply_optional)
             else self._read(part, answer)
             for part, answer in zip(parts, answers, strict=True)
         ]

@@ -112,7 +112,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         sockets = self._sockets
         if sockets.process != os.getpid():  # also catches forks that bypass Python's hooks, as in uWSGI
             sockets._let_go()
-            sockets = self._sockets = sockets.heir.setdefault(None, self._make_sockets())
+            sockets = self._sockets = sockets.successor.setdefault(None, self._make_sockets())
         return sockets
 
     # ------------------------------------------------------------------ operations
@@ -230,7 +230,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         if operation.wait is not None:
             return self._read(operation, self._wait(operation.wait))
         (call,) = self._call([operation], operation.patience)
-        if call.error is None or (operation.says_nothing and isinstance(call.error, ReplyLost)):
+        if call.error is None or (operation.reply_optional and isinstance(call.error, ReplyLost)):
             return self._read(operation, call.reply)
         raise call.error
 
@@ -276,7 +276,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _run_all(self, parts: list[Operation[Any]]) -> list[Any]:
         return [
             self._read(part, call.reply)
-            if call.error is None or (part.says_nothing and isinstance(call.error, ReplyLost))
+            if call.error is None or (part.reply_optional and isinstance(call.error, ReplyLost))
             else call.error
             for part, call in zip(parts, self._call(parts), strict=True)
         ]

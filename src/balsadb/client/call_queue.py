@@ -29,7 +29,7 @@ from balsadb.errors import (
 )
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply
 
-_BEFORE_IT_WAS_LOOKED_AT: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
+_REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 
 
 class CallQueue:
@@ -143,22 +143,22 @@ class CallQueue:
             when = min(when, session.renew_at())
         return when
 
-    def tick(self, now: float, flying: Callable[[], Iterable[tuple[Call, str]]]) -> None:
+    def tick(self, now: float, in_flight: Callable[[], Iterable[tuple[Call, str]]]) -> None:
         """End the calls whose deadline has come, and keep the session alive.
 
-        `flying` returns the calls in flight, each with its server's address.
+        `in_flight` returns the calls in flight, each with its server's address.
         """
         self._now = now
         if now >= self.first_deadline:
             # Calls in flight go first: one may be the SESSION OPEN that queued calls wait for.
-            for call, where in list(flying()):
+            for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._unanswered(call, f"{where} did not answer in time"))
             for call in self._queued():
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._gave_up(call))
             self._drop_ended()
-            open_calls = [*self._queued(), *(call for call, _ in flying() if not call.done)]
+            open_calls = [*self._queued(), *(call for call, _ in in_flight() if not call.done)]
             self.first_deadline = min((call.deadline for call in open_calls), default=inf)
         session = self.session
         if session is not None and session.id and not self.closed:
@@ -226,7 +226,7 @@ class CallQueue:
         if self.session is session:
             self.session = None
 
-    def _rehome(self, call: Call) -> bool:
+    def _detach_from_session(self, call: Call) -> bool:
         """Detach a write from its expired session. If its outcome is unknown, fail it and return False."""
         if call.is_open:
             text = "the session ended before the outcome could be learned; the write may have happened"
@@ -241,17 +241,17 @@ class CallQueue:
         """Return the calls that can be sent now, assigning sequence numbers to writes."""
         self._now = now
         calls: list[Call] = []
-        homeless: list[Call] = []
+        detached: list[Call] = []
         for call in self._waiting:
             if call.done:
                 continue
             if call.session is None or not call.session.is_over:
                 calls.append(call)
-            elif self._rehome(call):
-                homeless.append(call)
+            elif self._detach_from_session(call):
+                detached.append(call)
         self._waiting.clear()
         held = self._held
-        held.extendleft(reversed(homeless))
+        held.extendleft(reversed(detached))
         if held:
             session = self.session
             if session is not None and session.id and session.is_idle and session.may_be_over(self._now):
@@ -320,11 +320,11 @@ class CallQueue:
                 return verdict
             case Verdict.EXPIRED if call.session is not None:
                 self._expired(call.session)
-                self._rehome(call)
+                self._detach_from_session(call)
                 return verdict
         if verdict is Verdict.DONE:
             self._fail(call, ReplyLost(words))
-        elif verdict in _BEFORE_IT_WAS_LOOKED_AT and call.is_open and call.kind is not Kind.READ:
+        elif verdict in _REJECTED_UNRUN and call.is_open and call.kind is not Kind.READ:
             # rule S3: this attempt was refused, an earlier one may have happened.
             self._fail(
                 call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}")
@@ -363,8 +363,8 @@ class CallQueue:
     def requeue(self, again: Iterable[Call]) -> None:
         """Put calls back at the head of their queues, in order."""
         again = [call for call in again if not call.done]
-        homeless = [call for call in again if call.kind is Kind.ONCE and call.session is None]
-        self._held.extendleft(reversed(homeless))
+        detached = [call for call in again if call.kind is Kind.ONCE and call.session is None]
+        self._held.extendleft(reversed(detached))
         self._waiting.extendleft(
             reversed([call for call in again if call.kind is not Kind.ONCE or call.session is not None])
         )

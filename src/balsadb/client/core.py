@@ -181,7 +181,7 @@ class ClerkCore:
             return
         else:
             self.call_queue.give_up(endless=False)
-        self.server_selector.begin_anew()
+        self.server_selector.reset_attempts()
 
     def turned_away(self, number: int, text: bytes, now: float) -> None:
         """Report a rejected login, for a frontend that authenticates itself; `text` is the error reply."""
@@ -374,9 +374,9 @@ class ClerkCore:
                     )
             elif link.sent and now >= link.heard_at + self._silence(link):
                 self._break(link, f"no answer within {self._silence(link):g} s")
-        self.call_queue.tick(now, self._flying)
+        self.call_queue.tick(now, self._in_flight)
 
-    def _flying(self) -> list[tuple[Call, str]]:
+    def _in_flight(self) -> list[tuple[Call, str]]:
         """Return the calls that were sent, each with its server."""
         # A timed-out call stays in `sent`, so that its late reply is not matched to the next call.
         return [

@@ -65,7 +65,7 @@ class Scan(Generic[P, T]):
         def __get__(self, owner: Any, kind: Any = None) -> Any: ...
 
 
-class Offering:
+class CommandHost:
     """Base of the classes that expose the commands.
 
     A subclass defines `_as_method`, and also `_as_scan` if it supports the iterating methods.

@@ -85,13 +85,13 @@ def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
 class Operation(Generic[T]):
     """One operation, ready to be sent."""
 
-    __slots__ = ("command", "patience", "read", "says_nothing", "wait")
+    __slots__ = ("command", "patience", "read", "reply_optional", "wait")
 
-    def __init__(self, command: Command, read: Callable[[Any], T], says_nothing: bool = False) -> None:
+    def __init__(self, command: Command, read: Callable[[Any], T], reply_optional: bool = False) -> None:
         self.command = command
         self.read = read
         """Turns the answer into what the caller gets."""
-        self.says_nothing = says_nothing
+        self.reply_optional = reply_optional
         """True if the reply carries no information, so that `ReplyLost` counts as success."""
         self.wait: Wait | None = None
         """Set for a blocking command; the frontend then sends `wait.rounds` instead of `command`."""
@@ -125,14 +125,14 @@ def put(
 ) -> Operation[bool | None]:
     """Set a key to a value; with a condition, tell whether it was set."""
     if ttl is None and not (keepttl or nx or xx):
-        return Operation(command(Kind.ONCE, b"SET", key, value), _nothing, says_nothing=True)
+        return Operation(command(Kind.ONCE, b"SET", key, value), _nothing, reply_optional=True)
     if ttl is not None and keepttl:
         raise UsageError("put: keepttl leaves a key the time that it has, so a ttl can't be given as well")
     if nx and xx:
         raise UsageError("put: nx sets a key that there is not, and xx one that there is; choose one")
     options = [*_expiry(ttl), *[name for name, on in ((b"KEEPTTL", keepttl), (b"NX", nx), (b"XX", xx)) if on]]
     sets = command(Kind.ONCE, b"SET", key, value, *options)
-    return Operation(sets, _is_something) if nx or xx else Operation(sets, _nothing, says_nothing=True)
+    return Operation(sets, _is_something) if nx or xx else Operation(sets, _nothing, reply_optional=True)
 
 
 def _expiry(ttl: object) -> tuple[bytes, ...]:
@@ -184,7 +184,7 @@ def mget(*keys: object) -> Operation[list[Any]]:
 def mput(items: Mapping[Any, object]) -> Operation[None]:
     """Set several keys."""
     words = [word for item in items.items() for word in item]
-    return Operation(command(Kind.ONCE, b"MSET", *words), _nothing, says_nothing=True)
+    return Operation(command(Kind.ONCE, b"MSET", *words), _nothing, reply_optional=True)
 
 
 def scan(cursor: int, match: object, count: object) -> Operation[tuple[int, Iterable[Any]]]:

@@ -19,7 +19,9 @@ _SPECIAL: Final = re.compile(rb"[*?\[\\]")
 """The glob characters, the first of which ends a pattern's literal prefix."""
 _MORE: Final = 1
 """A dummy cursor that tells the caller to continue the scan."""
-_UPROOTED: Final = "COMPACTED a database was emptied or exchanged since revision {}: take a new revision"
+_DATABASE_REPLACED: Final = (
+    "COMPACTED a database was emptied or exchanged since revision {}: take a new revision"
+)
 
 Part = tuple[int, Iterable[Any]]
 
@@ -64,7 +66,7 @@ class ScanAt:
         self._reached, changes = reply
         for _, key, *_ in changes:
             if key is None:
-                raise CommandError(_UPROOTED.format(self._revision))
+                raise CommandError(_DATABASE_REPLACED.format(self._revision))
             self._changed.add(key)
         if self._reached < self._read_at:
             return _MORE, ()

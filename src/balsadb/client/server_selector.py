@@ -93,7 +93,7 @@ class ServerSelector:
         at = self.servers.index(self.candidate)
         return [*self.servers[at:], *self.servers[:at]]
 
-    def begin_anew(self) -> None:
+    def reset_attempts(self) -> None:
         """Require every server to be tried again before the cluster counts as unreachable."""
         self._tried.clear()
 

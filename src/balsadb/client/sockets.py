@@ -56,7 +56,7 @@ class Sockets:
         self.core = core
         self.process = os.getpid()
         """The pid of the owning process; 0 once this object is unusable."""
-        self.heir: dict[None, Sockets] = {}
+        self.successor: dict[None, Sockets] = {}
         """The replacement once this object is unusable. A dict, so that `setdefault` picks one atomically."""
         self._tls = tls
         self._lock = threading.Lock()
@@ -245,7 +245,7 @@ class Sockets:
         while connection.targets:
             connection.socket.close()
             if connection.tls is not None:
-                connection.tls, connection.out = connection.tls.anew(), bytearray()
+                connection.tls, connection.out = connection.tls.fresh(), bytearray()
             family, kind, protocol, _, where = connection.targets.pop(0)
             try:
                 connection.socket = socket.socket(family, kind, protocol)

@@ -89,7 +89,7 @@ class TlsClient:
         self.ended = False
         """True once the peer has closed the TLS stream."""
 
-    def anew(self) -> TlsClient:
+    def fresh(self) -> TlsClient:
         """Return a fresh `TlsClient` for another connection to the same host."""
         return TlsClient(self._context, self._host)
 

@@ -24,7 +24,7 @@ WORTH_MS: Final = 1_000
 """Smallest change in the lead of log time over true time that is recorded in the log."""
 
 
-def worth_saying(said_ms: int, ahead_ms: int) -> int:
+def lead_to_record(said_ms: int, ahead_ms: int) -> int:
     """Return the lead of log time over true time that the log should record, given that it has `said_ms`."""
     if abs(ahead_ms - said_ms) < WORTH_MS:
         return said_ms

@@ -71,40 +71,40 @@ def campaign(core: Core, hurry_until: int) -> None:
     state = become_pre_candidate(core, hurry_until)
     state.votes[core.id] = True
     if is_quorum_of(core.halves, (core.id,)):
-        _stand(core, hurry_until)
+        _request_votes(core, hurry_until)
     else:
         # A pre-vote depends on no durable state, so it is sent at once.
         core.outbox += _requests(core, core.term + 1, pre=True)
 
 
-def stand_by_order(core: Core) -> None:
+def campaign_for_transfer(core: Core) -> None:
     """Campaign without a pre-vote, for a leadership transfer (thesis 3.10, rule M3)."""
     become_pre_candidate(core, 0)
-    _stand(core, 0, by_order=True)
+    _request_votes(core, 0, transfer=True)
 
 
-def _stand(core: Core, hurry_until: int, *, by_order: bool = False) -> None:
+def _request_votes(core: Core, hurry_until: int, *, transfer: bool = False) -> None:
     """Ask all voters for their votes in a new term."""
     become_candidate(core, hurry_until)
     # All of this waits for the disk. A candidate that crashed before its own vote was durable could come
     # back, be elected again in the same term by the same voters, and so lead it twice.
     core.hold(VoteResponse(core.id, core.id, core.term, True))
-    for request in _requests(core, core.term, pre=False, by_order=by_order):
+    for request in _requests(core, core.term, pre=False, transfer=transfer):
         core.hold(request)
 
 
-def _requests(core: Core, term: Term, pre: bool, *, by_order: bool = False) -> list[VoteRequest]:
+def _requests(core: Core, term: Term, pre: bool, *, transfer: bool = False) -> list[VoteRequest]:
     log = core.log
     voters = sorted({voter for half in core.halves for voter in half} - {core.id})
     last = log.last_index, log.last_term
-    return [VoteRequest(core.id, voter, term, *last, pre, by_order) for voter in voters]
+    return [VoteRequest(core.id, voter, term, *last, pre, transfer) for voter in voters]
 
 
 def _count(core: Core, state: PreCandidate | Candidate) -> None:
     if not is_quorum_of(core.halves, [voter for voter, granted in state.votes.items() if granted]):
         return
     if isinstance(state, PreCandidate):
-        _stand(core, state.hurry_until)
+        _request_votes(core, state.hurry_until)
     else:
         leader = become_leader(core)
         replication.begin_clock(core, leader)

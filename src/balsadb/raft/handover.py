@@ -38,7 +38,7 @@ def _best(core: Core, leader: Leader) -> Progress | None:
     return max(able, key=lambda peer: (peer.match, -peer.id), default=None)
 
 
-def go_on(core: Core, leader: Leader) -> None:
+def advance(core: Core, leader: Leader) -> None:
     """Send `TimeoutNow` once the target has the whole log. Called once per `ready` during a transfer."""
     peer = leader.progress.get(leader.transfer_to)
     if peer is None:
@@ -47,7 +47,7 @@ def go_on(core: Core, leader: Leader) -> None:
         core.outbox.append(TimeoutNow(core.id, peer.id, core.term))
 
 
-def give_up(core: Core, leader: Leader) -> None:
+def abort_if_overdue(core: Core, leader: Leader) -> None:
     """Abort a transfer that has timed out, so that proposals are accepted again."""
     if core.now >= leader.transfer_until:
         leader.transfer_to = NO_NODE
@@ -57,4 +57,4 @@ def handle_timeout_now(core: Core, message: TimeoutNow) -> None:
     """Campaign at once, by order of the leader."""
     state = core.state
     if isinstance(state, Follower) and state.leader == message.source and core.may_campaign():
-        election.stand_by_order(core)
+        election.campaign_for_transfer(core)

@@ -223,7 +223,7 @@ class Node:
         state = core.state
         if isinstance(state, Leader):
             if state.transfer_to != NO_NODE:
-                handover.give_up(core, state)
+                handover.abort_if_overdue(core, state)
             replication.tick(core, state)
             if core.state is state:
                 membership.tick(core, state)
@@ -469,7 +469,7 @@ class Node:
             if state.dirty:
                 replication.flush(core, state)
                 if state.transfer_to != NO_NODE:
-                    handover.go_on(core, state)
+                    handover.advance(core, state)
         elif isinstance(state, Follower) and following.owes(state) and core.may_acknowledge():
             following.flush(core, state)
         write = core.disk.next_write(core.term, core.vote) if disk_idle else None

@@ -393,10 +393,10 @@ def maybe_commit(core: Core, leader: Leader) -> None:
         if peer.waits:
             leader.dirty = True
     if core.configurations.index <= agreed and not core.configuration.is_voter(core.id):
-        _leave_office(core, leader)
+        _step_down_removed(core, leader)
 
 
-def _leave_office(core: Core, leader: Leader) -> None:
+def _step_down_removed(core: Core, leader: Leader) -> None:
     """Step down after the commit of a configuration in which this node does not vote (thesis 4.2.2)."""
     for peer in leader.peers:
         _send_heartbeat(core, leader, peer)

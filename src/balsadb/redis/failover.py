@@ -98,7 +98,7 @@ class Packed(list[list[bytes]]):
 
 
 @cache
-def telling(parser: Any) -> Any:
+def with_raw_errors(parser: Any) -> Any:
     """Subclass a redis-py parser so that its exceptions keep the raw error reply in `said`."""
 
     class Parser(parser):
@@ -165,7 +165,7 @@ class FailOver(Base):
 
     def set_parser(self, parser_class: Any) -> None:
         """Set the reply parser, wrapped to keep raw error replies."""
-        super().set_parser(telling(parser_class))
+        super().set_parser(with_raw_errors(parser_class))
 
     def _split(self, words: Sequence[Any]) -> list[bytes]:
         """Encode a command's arguments, splitting a name such as "CONFIG GET" in two."""
@@ -375,7 +375,7 @@ class FailOver(Base):
         self.host, self.port = address
         try:
             # Use a timeout, because a hung server still accepts connections.
-            await self._busily(self._dial(min(self._patience, self._options.answer_timeout)))
+            await self._run_unmanaged(self._dial(min(self._patience, self._options.answer_timeout)))
             if self._watched and not await self._watch_again():
                 await self._let_watch_fail()
         except (redis.RedisError, OSError) as error:
@@ -443,9 +443,9 @@ class FailOver(Base):
 
     async def _cut(self) -> None:
         if self._is_open:
-            await self._busily(self._hang_up())
+            await self._run_unmanaged(self._hang_up())
 
-    async def _busily(self, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_unmanaged(self, work: Coroutine[Any, Any, None]) -> None:
         self._is_busy = True
         try:
             await work

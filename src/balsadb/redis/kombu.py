@@ -149,11 +149,11 @@ class BatchedPop:
         return [queue, first]
 
 
-class SeveralConnection(BatchedPop, Connection):
+class BatchedPopConnection(BatchedPop, Connection):
     """A failover connection that can pop several messages at once."""
 
 
-class SeveralSSLConnection(BatchedPop, SSLConnection):
+class BatchedPopSSLConnection(BatchedPop, SSLConnection):
     """A TLS failover connection that can pop several messages at once."""
 
 
@@ -161,8 +161,8 @@ class Channel(theirs.Channel):
     """kombu's Redis channel, with failover connections."""
 
     QoS = QoS
-    connection_class = SeveralConnection
-    connection_class_ssl = SeveralSSLConnection
+    connection_class = BatchedPopConnection
+    connection_class_ssl = BatchedPopSSLConnection
     socket_timeout = 60.0
     """Timeout for a call in seconds.
 

@@ -16,7 +16,7 @@ from balsadb.kv.state.side_effects import UNOWNED
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request, RequestKind
-from balsadb.replica.waiters import FOR_EVER, Waiter, Waiters
+from balsadb.replica.waiters import FOREVER, Waiter, Waiters
 
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
@@ -93,7 +93,7 @@ class BlockedCommands:
             if name not in self._waiters.by_name:
                 continue
             for request in self._waiters.wake(name, *self._machine.offer(name)):
-                request.deadline_ms = FOR_EVER
+                request.deadline_ms = FOREVER
                 if request.kind is _WRITE:
                     self._proposals.add(request)
                 else:

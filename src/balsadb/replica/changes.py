@@ -23,7 +23,7 @@ from balsadb.util.address import format_address, parse_address
 
 PAUSE_MS: Final = 50
 """Delay before retrying a request that the leader could not start."""
-LAST_WORD_MS: Final = 200
+RETRY_CUTOFF_MS: Final = 200
 """Retries stop this long before the deadline, because a late one would leave the outcome unknown."""
 NODES_MAX: Final = 16
 """Maximum number of nodes in one change; more are assumed to be a typo."""
@@ -43,7 +43,7 @@ NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadl
 
 
 @dataclass
-class Wish:
+class ChangeGoal:
     """A requested membership change or leadership transfer."""
 
     add: tuple[Member, ...] = ()
@@ -68,58 +68,58 @@ class Wish:
         return all(member.id in coming for member in self.add) and set(self.remove) <= going
 
 
-def parse(argv: Command) -> Wish | ErrorReply:
+def parse(argv: Command) -> ChangeGoal | ErrorReply:
     """Read `RAFT ADD ...`, `REMOVE`, `REPLACE` or `TRANSFER`. Several nodes may be named at once."""
-    words = argv[2:]
+    arguments = argv[2:]
     try:
         match argv[1].upper():
             case b"ADD":
-                return _wish([], _groups(words, 3))
+                return _goal([], _groups(arguments, 3))
             case b"REMOVE":
-                return _wish([_id(word) for word in words], [])
+                return _goal([_id(argument) for argument in arguments], [])
             case b"REPLACE":
-                groups = _groups(words, 4)
-                return _wish([_id(group[0]) for group in groups], [group[1:] for group in groups])
-            case b"TRANSFER" if len(words) <= 1:
-                return Wish(transfer=True, successor=_id(words[0]) if words else NO_NODE)
+                groups = _groups(arguments, 4)
+                return _goal([_id(group[0]) for group in groups], [group[1:] for group in groups])
+            case b"TRANSFER" if len(arguments) <= 1:
+                return ChangeGoal(transfer=True, successor=_id(arguments[0]) if arguments else NO_NODE)
     except UsageError as error:
         return ErrorReply(b"ERR " + str(error).encode())
     return SYNTAX
 
 
-def _groups(words: Sequence[bytes], size: int) -> list[Sequence[bytes]]:
-    if len(words) % size:
+def _groups(arguments: Sequence[bytes], size: int) -> list[Sequence[bytes]]:
+    if len(arguments) % size:
         raise UsageError(SYNTAX.text.decode().removeprefix("ERR "))
-    return [words[first : first + size] for first in range(0, len(words), size)]
+    return [arguments[first : first + size] for first in range(0, len(arguments), size)]
 
 
-def _wish(remove: list[NodeId], add: Sequence[Sequence[bytes]]) -> Wish | ErrorReply:
+def _goal(remove: list[NodeId], add: Sequence[Sequence[bytes]]) -> ChangeGoal | ErrorReply:
     members = [Member(_id(node), _address(peer), _address(client)) for node, peer, client in add]
     if not 0 < len(remove) + len(members) <= NODES_MAX:
         return SYNTAX
     if len({*remove}) < len(remove) or len({m.id for m in members}) < len(members):
         raise UsageError("a node is named twice")
-    return Wish(tuple(sorted(members, key=lambda member: member.id)), tuple(sorted(remove)))
+    return ChangeGoal(tuple(sorted(members, key=lambda member: member.id)), tuple(sorted(remove)))
 
 
-def _id(word: bytes) -> NodeId:
-    if not word.isdigit() or len(word) > 5 or not 1 <= int(word) <= NODE_ID_MAX:
+def _id(argument: bytes) -> NodeId:
+    if not argument.isdigit() or len(argument) > 5 or not 1 <= int(argument) <= NODE_ID_MAX:
         raise UsageError(
-            f"{word[:20].decode(errors='replace')!r} is no node id; ids are 1 to {NODE_ID_MAX:,}"
+            f"{argument[:20].decode(errors='replace')!r} is no node id; ids are 1 to {NODE_ID_MAX:,}"
         )
-    return int(word)
+    return int(argument)
 
 
-def _address(word: bytes) -> str:
-    return format_address(*parse_address(word.decode(errors="replace"), "an address"))
+def _address(argument: bytes) -> str:
+    return format_address(*parse_address(argument.decode(errors="replace"), "an address"))
 
 
 class _Pending:
     """A change request that has no outcome yet."""
 
-    def __init__(self, request: Request, wish: Wish, leader: NodeId) -> None:
+    def __init__(self, request: Request, goal: ChangeGoal, leader: NodeId) -> None:
         self.request = request
-        self.wish = wish
+        self.goal = goal
         self.leader = leader
         """The leader when the request arrived: a transfer has succeeded once another node leads."""
         self.next_ms = 0
@@ -152,45 +152,45 @@ class Changes:
 
     def add(self, request: Request) -> ErrorReply | None:
         """Queue a request. Return an error reply if it is malformed, else None."""
-        wish = parse(request.commands[0])
-        if isinstance(wish, ErrorReply):
-            return wish
-        self._pending.append(_Pending(request, wish, self._node.leader))
+        goal = parse(request.commands[0])
+        if isinstance(goal, ErrorReply):
+            return goal
+        self._pending.append(_Pending(request, goal, self._node.leader))
         return None
 
-    def go_on(self, now_ms: int, configuration: Configuration) -> Iterator[tuple[Request, Reply]]:
+    def poll(self, now_ms: int, configuration: Configuration) -> Iterator[tuple[Request, Reply]]:
         """Send the requests that are due to the leader, and yield those that have an outcome."""
         for pending in self._pending.copy():
-            reply = self._look(pending, now_ms, configuration)
+            reply = self._poll(pending, now_ms, configuration)
             if reply is None and pending.request.deadline_ms <= now_ms:
-                reply = _last_word(pending)
+                reply = _timeout_reply(pending)
             if reply is not None:
                 self._pending.remove(pending)
                 yield pending.request, reply
 
-    def _look(self, pending: _Pending, now_ms: int, configuration: Configuration) -> Reply | None:
-        wish, node = pending.wish, self._node
-        if wish.transfer:
+    def _poll(self, pending: _Pending, now_ms: int, configuration: Configuration) -> Reply | None:
+        goal, node = pending.goal, self._node
+        if goal.transfer:
             pending.leader = pending.leader or node.leader
-            if node.leader and wish.led_by(node.leader, pending.leader):
+            if node.leader and goal.led_by(node.leader, pending.leader):
                 return OK
-        elif wish.done(configuration):
+        elif goal.done(configuration):
             return OK
-        elif wish.begun(configuration):
+        elif goal.begun(configuration):
             pending.begun = True
             return None
         elif pending.begun:
             return GIVEN_UP
-        settled = pending.reason and pending.request.deadline_ms - now_ms < LAST_WORD_MS
+        settled = pending.reason and pending.request.deadline_ms - now_ms < RETRY_CUTOFF_MS
         if now_ms >= pending.next_ms and configuration.cluster_id and not settled:
             self._number += 1
             asked = node.request_change(
                 self._number,
                 fingerprint(configuration),
-                wish.add,
-                wish.remove,
-                transfer=wish.transfer,
-                successor=wish.successor,
+                goal.add,
+                goal.remove,
+                transfer=goal.transfer,
+                successor=goal.successor,
             )
             if asked:
                 pending.open.add(self._number)
@@ -214,10 +214,10 @@ class Changes:
     def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
         """Drain the pending requests, with their known outcomes, when this node stops or was `removed`."""
         pending, self._pending = self._pending, []
-        return [(one.request, OK if removed in one.wish.remove else _last_word(one)) for one in pending]
+        return [(one.request, OK if removed in one.goal.remove else _timeout_reply(one)) for one in pending]
 
 
-def _last_word(pending: _Pending) -> Reply:
+def _timeout_reply(pending: _Pending) -> Reply:
     if pending.begun:
         return ACCEPTED
     if pending.open:

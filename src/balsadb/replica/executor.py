@@ -122,7 +122,7 @@ class Executor:
     # ---------------------------------------------------------------- entries
 
     @property
-    def is_sound(self) -> bool:
+    def is_usable(self) -> bool:
         """Tell whether clients may be answered from the state."""
         return not (self.broken or self._gate.replaying or self._gate.diverged)
 
@@ -194,7 +194,7 @@ class Executor:
                 observed.messages.clear()  # published before this start, and so before any client came
             if skips:
                 self.incidents.append(Skipped(index, skips))
-            self._proposals.bury(entry.term)
+            self._proposals.discard_dead(entry.term)
         self._checksums.own.values.append(machine.checksum)
 
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
@@ -233,15 +233,15 @@ class Executor:
             return
         machine.roll_back()
         self._node.rewind(machine.applied_index)
-        self._begin_anew()
+        self._reset()
         self._gate.renew()
         effects.rolled_back = True
 
-    def _begin_anew(self) -> None:
+    def _reset(self) -> None:
         """Reset the executor after the state machine has loaded a checkpoint or a snapshot."""
         self.broken = False
         self.handed.clear()
-        self.prefetcher.begin_anew()
+        self.prefetcher.reset()
         self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
     def _note_scripts(self, effects: Effects, is_own: bool) -> None:
@@ -309,7 +309,7 @@ class Executor:
     def answer_reads(self, effects: Effects, now_ms: int) -> None:
         """Answer the reads that are due, in their order, as far as their keys are in memory (rule P6)."""
         due, store = self.due, self._machine.store
-        if not self.is_sound:
+        if not self.is_usable:
             return
         if (stopwatch := self._observed.stopwatch) is not None:
             stopwatch.begin()
@@ -330,7 +330,7 @@ class Executor:
                     return
 
     def overdue_reads(self, now_ms: int) -> list[Request]:
-        """Remove and return the reads that timed out while the state was unusable; all for `FOR_EVER`."""
+        """Remove and return the reads that timed out while the state was unusable; all for `FOREVER`."""
         waiting = [request for request in self.due if request.replies is None]
         self.due.clear()
         self.due.extend([request for request in waiting if request.deadline_ms > now_ms])
@@ -416,7 +416,7 @@ class Executor:
         if not node.restore(state.index, state.term, state.log_time_ms, configuration):
             return False
         self._machine.restore(base, state, sessions)
-        self._begin_anew()
+        self._reset()
         if self._gate.diverged or self._gate.fault is not None:
             self.incidents.append(Repaired(state.index))
         self._gate.installed()
@@ -435,5 +435,5 @@ class Executor:
                 raise DataError("META", None, later_start(origin.boot, self._boot), OLD_META)
             for request in proposals.passed(origin.last):
                 self._requests.refuse(request, UNKNOWN)
-        proposals.bury(state.term)
+        proposals.discard_dead(state.term)
         return True

@@ -126,7 +126,7 @@ class ApplyGate:
         self.diverged = index
         self.renew()
 
-    def stand_back(self, index: Index) -> None:
+    def give_up_admission(self, index: Index) -> None:
         """Give up every admission up to `index`, so that no verdict waits for this process."""
         self.returned = max(self.returned, index)
         self.renew()

@@ -19,7 +19,7 @@ class OpenRequests:
         """Bytes of all requests without an answer."""
         self.finished: list[Request] = []
         """Answered client requests for the driver, in the order answered."""
-        self.ripe: deque[ConnectionOrder] = deque()
+        self.ready_backlogs: deque[ConnectionOrder] = deque()
         """Connections whose backlog can be dispatched now."""
         self.own_order = ConnectionOrder()
         """The pseudo-connection of the requests that the node makes itself."""
@@ -32,13 +32,13 @@ class OpenRequests:
         if request.waits:
             self._waiters.forget(request)
         order = request.order
-        order.flying -= 1
+        order.in_flight -= 1
         order.held_bytes -= request.size
         self.held_bytes -= request.size
         if order is not self.own_order:
             self.finished.append(request)
-        if order.backlog and not order.flying:
-            self.ripe.append(order)
+        if order.backlog and not order.in_flight:
+            self.ready_backlogs.append(order)
 
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all commands of a request with the same error."""

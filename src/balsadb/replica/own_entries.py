@@ -5,7 +5,7 @@ from __future__ import annotations
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD
 from balsadb.kv.protocol.features import NEWEST, TYPES
-from balsadb.raft.clock import worth_saying
+from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import EntryKind
@@ -14,7 +14,7 @@ from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
-from balsadb.replica.waiters import FOR_EVER
+from balsadb.replica.waiters import FOREVER
 
 
 class OwnEntries:
@@ -41,13 +41,13 @@ class OwnEntries:
     @property
     def idle(self) -> bool:
         """Tell whether no internal command is in flight."""
-        return not self._order.flying
+        return not self._order.in_flight
 
     def write(self, command: Command) -> None:
         """Propose an internal command."""
-        self._order.flying += 1
+        self._order.in_flight += 1
         request = Request(self._order, RequestKind.WRITE, [command], (), 1, 0)
-        request.deadline_ms = FOR_EVER
+        request.deadline_ms = FOREVER
         self._proposals.add(request)
 
     def tick(self) -> None:
@@ -82,7 +82,7 @@ class OwnEntries:
         is in flight, and they don't pile up while the quorum is lost (rule S6).
         """
         node, machine = self._node, self._machine
-        ahead_ms = worth_saying(machine.ahead_ms, node.ahead_ms)
+        ahead_ms = lead_to_record(machine.ahead_ms, node.ahead_ms)
         if ahead_ms != machine.ahead_ms and machine.level >= TYPES and self.idle:
             self.write([SAY_AHEAD, b"%d" % ahead_ms])
         if node.last_index != machine.applied_index:

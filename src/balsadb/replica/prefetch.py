@@ -68,7 +68,7 @@ class Prefetcher:
         self._machine = machine
         self._proposals = proposals
         self._options = options
-        self.under_way: Prefetch | None = None
+        self.in_flight: Prefetch | None = None
         """The prefetch in flight, if any."""
         self.wanted: Prefetch | None = None
         """The prefetch begun in this turn, until it is handed to the driver."""
@@ -89,9 +89,9 @@ class Prefetcher:
         self._reads = 0
         """How many of the reads that are due have all their keys in memory."""
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """Abandon the prefetch in flight, because the state has been replaced."""
-        self.under_way, self._reads, self._index = None, 0, 0
+        self.in_flight, self._reads, self._index = None, 0, 0
 
     def read_answered(self) -> None:
         """Note that the first of the reads that are due has left."""
@@ -105,9 +105,9 @@ class Prefetcher:
 
     def take(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
         """Cache the prefetched records. There are fewer records than keys if the budget ran out."""
-        if prefetch is not self.under_way:
+        if prefetch is not self.in_flight:
             return
-        self.under_way = None
+        self.in_flight = None
         self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.forgotten)
         if len(records) < len(prefetch.keys) and self._ends:
             served = max(1, bisect_right(self._ends, len(records)))
@@ -127,17 +127,17 @@ class Prefetcher:
         """
         first = entries[0]
         index = first.index
-        if self.under_way is not None and not self._for_reads:
+        if self.in_flight is not None and not self._for_reads:
             return False
         if index <= self._index:
             return True
-        if self.under_way is not None:
+        if self.in_flight is not None:
             return False
         while (start := self._machine.cold_deadlines(first.time_ms)) is not None:
             self._hints_read = not self._hints_read
             if self._hints_read:
                 self._for_reads = False
-                self.under_way = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
+                self.in_flight = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
                 return False
             self._machine.store.deadlines.refill()
         keys: Needs = {}
@@ -173,11 +173,11 @@ class Prefetcher:
 
     def serve_reads(self, due: deque[Request]) -> bool:
         """Prefetch the keys of the next reads. Return True if the first read may be answered now."""
-        if self.under_way is not None and self._for_reads:
+        if self.in_flight is not None and self._for_reads:
             return False
         if self._reads:
             return True
-        if self.under_way is not None:
+        if self.in_flight is not None:
             return False
         keys: Needs = {}
         self._begin_round()
@@ -210,5 +210,5 @@ class Prefetcher:
         if len(keys) > self._options.prefetch_keys_max:
             keys = dict(list(keys.items())[: self._options.prefetch_keys_max])
         room = self._options.prefetch_bytes_max - self._bytes
-        self.under_way = self.wanted = Prefetch(keys, store.base, store.cache.evictions, room, None, slices)
+        self.in_flight = self.wanted = Prefetch(keys, store.base, store.cache.evictions, room, None, slices)
         return False

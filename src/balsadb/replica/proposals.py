@@ -31,7 +31,7 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.batching.writes import WriteBatching
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import Command, Request
-from balsadb.replica.waiters import FOR_EVER
+from balsadb.replica.waiters import FOREVER
 
 
 class Payload:
@@ -110,9 +110,9 @@ class Proposals:
             # An older term's payloads may still run: a newer one must not overtake them (rule P2).
             if window and (window[-1].term != node.term or self._window_bytes >= self._window_bytes_max):
                 return
-            under_way = sum(len(payload.requests) for payload in window)
+            in_flight = sum(len(payload.requests) for payload in window)
             waiting, commands = len(self._queue), self._queued_commands
-            self.wait = self.batching.wait(waiting, commands, under_way, disk_idle, now_ms)
+            self.wait = self.batching.wait(waiting, commands, in_flight, disk_idle, now_ms)
             if self.wait is not Wait.NOT:
                 return
             if self._refused_ms == now_ms or not self._propose_next(now_ms):
@@ -211,7 +211,7 @@ class Proposals:
             self._window_bytes -= len(payload.data)
             yield from [request for request in payload.requests if request.replies is None]
 
-    def bury(self, term: Term) -> bool:
+    def discard_dead(self, term: Term) -> bool:
         """Discard the payloads of terms before `term`, an entry of which was just applied (rule P1).
 
         They can never commit, so their requests return to the head of the queue. Returns True if any were.
@@ -245,23 +245,23 @@ class Proposals:
         answered = list(takewhile(lambda request: request.replies is not None, self._queue))
         del self._queue[: len(answered)]
         self._queued_commands -= sum(len(request.commands) for request in answered)
-        flying: list[Request] = []
+        in_flight: list[Request] = []
         for payload in self._window:
-            flying += _overdue(payload.requests, now_ms)
-            if now_ms < payload.requests[-1].deadline_ms < FOR_EVER:
+            in_flight += _overdue(payload.requests, now_ms)
+            if now_ms < payload.requests[-1].deadline_ms < FOREVER:
                 break
-        return flying, _overdue(self._queue, now_ms)
+        return in_flight, _overdue(self._queue, now_ms)
 
     def everything(self) -> tuple[list[Request], list[Request]]:
         """Return all open requests: those in flight, and those that wait (used when the node stops)."""
-        flying = [request for payload in self._window for request in payload.requests]
-        return [r for r in flying if r.replies is None], [r for r in self._queue if r.replies is None]
+        in_flight = [request for payload in self._window for request in payload.requests]
+        return [r for r in in_flight if r.replies is None], [r for r in self._queue if r.replies is None]
 
 
 def _overdue(requests: Iterable[Request], now_ms: int) -> list[Request]:
     late: list[Request] = []
     for request in requests:
-        if request.deadline_ms == FOR_EVER:
+        if request.deadline_ms == FOREVER:
             continue
         if request.deadline_ms > now_ms:
             break  # requests are ordered by deadline, except for a few that were requeued

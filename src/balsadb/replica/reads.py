@@ -2,7 +2,7 @@
 
     waiting (requests) -> asked (context) -> confirmed (index) -> applied >= index: run
 
-A `Question` is one ReadIndex request; `batching/reads.py` decides how many reads share it.
+`batching/reads.py` decides how many reads share one ReadIndex request.
 
 A ReadIndex request is never resent. If its response may be lost, its reads return to `waiting` and join a new
 request with a new context, so that a late response to the old one confirms nothing (rule R3).
@@ -27,7 +27,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import Request
 
 
-class Question:
+class ReadIndexBatch:
     """Requests that wait for one read index."""
 
     __slots__ = ("asked_ms", "requests")
@@ -45,9 +45,9 @@ class Reads:
         self._options = options
         self._probe_ms, self._idle_probe_ms = options.probe_ms, options.idle_probe_ms
         self._waiting: list[Request] = []
-        self._asked: dict[int, Question] = {}
+        self._asked: dict[int, ReadIndexBatch] = {}
         """ReadIndex requests in flight, by context, in the order sent."""
-        self._confirmed: deque[tuple[Index, Term, Question]] = deque()
+        self._confirmed: deque[tuple[Index, Term, ReadIndexBatch]] = deque()
         """Confirmed reads that wait for their index to be applied, as (index, leader's term, reads)."""
         self._context = 0
         self._asked_last_ms: int | None = None
@@ -85,7 +85,7 @@ class Reads:
     def flush(self, now_ms: int) -> None:
         """Send one ReadIndex request for all queued reads, or as a periodic staleness probe."""
         if self._confirmed and self._confirmed[0][1] != self._node.term:
-            self._confirm_anew()
+            self._requeue_confirmed()
         last = self._asked_last_ms
         pause_ms = self._probe_ms if self.watched else self._idle_probe_ms
         due = last is None or now_ms - last >= pause_ms
@@ -94,8 +94,8 @@ class Reads:
             return
         if not self._node.leader or len(self._asked) >= self._options.read_questions_max:
             return
-        under_way = sum(len(question.requests) for question in self._asked.values())
-        self.wait = self._batching.wait(len(self._waiting), under_way, last if self._asked else None, now_ms)
+        in_flight = sum(len(batch.requests) for batch in self._asked.values())
+        self.wait = self._batching.wait(len(self._waiting), in_flight, last if self._asked else None, now_ms)
         if self.wait is not Wait.NOT:
             return
         requests = [request for request in self._waiting if request.replies is None]
@@ -104,7 +104,7 @@ class Reads:
             return
         self._context += 1
         if self._node.read_index(self._context):
-            self._asked[self._context] = Question(requests, now_ms)
+            self._asked[self._context] = ReadIndexBatch(requests, now_ms)
             self._asked_last_ms, self.watched = now_ms, False
         else:
             self._waiting = requests
@@ -120,11 +120,11 @@ class Reads:
             if newest not in self._asked:
                 continue
             for context in [c for c in self._asked if c <= newest]:
-                question = self._asked.pop(context)
-                for request in question.requests:
+                batch = self._asked.pop(context)
+                for request in batch.requests:
                     request.clock_ms = clock_ms
-                self._confirmed.append((state.index, state.term, question))
-                self._batching.answered(len(question.requests), len(self._waiting))
+                self._confirmed.append((state.index, state.term, batch))
+                self._batching.answered(len(batch.requests), len(self._waiting))
 
     def drop(self, contexts: Iterable[int]) -> None:
         """Requeue the reads of lost ReadIndex requests, and of all sent after them (rule P6)."""
@@ -136,14 +136,14 @@ class Reads:
             back += self._asked.pop(context).requests
         self._waiting[:0] = back
 
-    def _confirm_anew(self) -> None:
+    def _requeue_confirmed(self) -> None:
         """Requeue the confirmed reads, because the leader that confirmed them is gone.
 
         A new leader's read index is its own first entry (rule R1). If that entry is lost with its leader, the
         log may not reach that index until a client writes, which would block all later reads.
         """
-        back = [request for _, _, question in self._confirmed for request in question.requests]
-        back += [request for question in self._asked.values() for request in question.requests]
+        back = [request for _, _, batch in self._confirmed for request in batch.requests]
+        back += [request for batch in self._asked.values() for request in batch.requests]
         self._confirmed.clear()
         self._asked.clear()
         self._waiting[:0] = back
@@ -153,17 +153,17 @@ class Reads:
         confirmed = self._confirmed
         requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
-            question = confirmed.popleft()[2]
-            self._fresh_ms = max(self._fresh_ms or 0, question.asked_ms)
-            requests += [request for request in question.requests if request.replies is None]
+            batch = confirmed.popleft()[2]
+            self._fresh_ms = max(self._fresh_ms or 0, batch.asked_ms)
+            requests += [request for request in batch.requests if request.replies is None]
         return requests
 
     def tick(self, now_ms: int) -> Iterator[Request]:
         """Abandon unanswered ReadIndex requests, and yield the reads whose deadline has passed."""
         lost = [
             context
-            for context, question in self._asked.items()
-            if now_ms - question.asked_ms >= self._options.resend_ms
+            for context, batch in self._asked.items()
+            if now_ms - batch.asked_ms >= self._options.resend_ms
         ]
         if lost:
             self.drop(lost)
@@ -175,8 +175,8 @@ class Reads:
 
     def everything(self) -> Iterator[Request]:
         """Yield all open requests."""
-        groups = [question.requests for _, _, question in self._confirmed]
-        groups += [question.requests for question in self._asked.values()]
+        groups = [batch.requests for _, _, batch in self._confirmed]
+        groups += [batch.requests for batch in self._asked.values()]
         groups.append(self._waiting)
         for group in groups:
             yield from [request for request in group if request.replies is None]

@@ -102,7 +102,7 @@ class Repair:
             self._choose_donor(effects, others)
         self._find_refusal(effects, now_ms)
         self._donate(effects, others)
-        self._stand_back(others, now_ms)
+        self._release_verdict(others, now_ms)
         if node.role is Role.LEADER:
             self._revise_appliers({**others, node.id: self.reports.own(self.donor)})
             if self.donor and not node.transfer_leadership(self.donor):  # only a follower installs a snapshot
@@ -206,7 +206,7 @@ class Repair:
                 elif self._machine.applied_index >= least and not self._machine.store.checkpoints:
                     self._checkpoints.wanted = effects.again = True
 
-    def _stand_back(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
+    def _release_verdict(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
         """Give up this node's admission while it lags or receives a snapshot, to unblock a verdict."""
         failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
@@ -214,7 +214,7 @@ class Repair:
         if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
             self._awaited = failed, now_ms
             # The entry that has admitted it may not be here yet.
-            self._gate.stand_back(max([report.commit for report in others.values()]))
+            self._gate.give_up_admission(max([report.commit for report in others.values()]))
 
     def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:
         """As leader, admit processes, end admissions and give verdicts (rule S9)."""

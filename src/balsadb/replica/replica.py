@@ -50,14 +50,14 @@ from balsadb.replica.repair import Repair
 from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request, RequestKind
 from balsadb.replica.wait_command import WaitCommands
-from balsadb.replica.waiters import FOR_EVER, Waiters
+from balsadb.replica.waiters import FOREVER, Waiters
 
 # Cached, because an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
 _LONG_WRITE: Final = RequestKind.LONG_WRITE
-_COPIES: Final = RequestKind.COPIES
+_WAIT: Final = RequestKind.WAIT
 
 WAITING_MS: Final = 1_000
 """A node still counts as having waiting clients for this long after the last one: most soon wait again."""
@@ -203,7 +203,7 @@ class Replica:
             or executor.handed
             or executor.due
             or self.repair.has_work
-            or self.requests.ripe
+            or self.requests.ready_backlogs
             or self._checkpoints.urgent
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
@@ -252,7 +252,7 @@ class Replica:
         requests.held_bytes += request.size
         order.held_bytes += request.size
         if refused:
-            order.flying += 1
+            order.in_flight += 1
             requests.refuse(request, BUSY)
         elif order.admits(request.kind):
             self._dispatch(request)
@@ -262,7 +262,7 @@ class Replica:
     def _dispatch(self, request: Request) -> None:
         order, requests = request.order, self.requests
         order.kind = request.kind
-        order.flying += 1
+        order.in_flight += 1
         if self.membership.outside is not None:
             requests.refuse(request, self.membership.outside)
         elif self.repair.refusal is not None:
@@ -287,15 +287,15 @@ class Replica:
             refusal = self._changes.add(request)
             if refusal is not None:
                 requests.refuse(request, refusal)
-        elif request.kind is _COPIES:
-            self._count_copies(request)
+        elif request.kind is _WAIT:
+            self._dispatch_wait(request)
         elif self._too_old:
             requests.refuse(request, TOO_OLD)  # rule R4
         else:
             self._reads.watched = True
             self._executor.due.append(request)
 
-    def _count_copies(self, request: Request) -> None:
+    def _dispatch_wait(self, request: Request) -> None:
         try:
             reply = self.durability.add(request, self.now_ms)
         except CommandFailed as refused:
@@ -338,11 +338,11 @@ class Replica:
 
     def _move_backlogs(self) -> None:
         """Dispatch what waited for a change of kind; a loop and not a recursion, for long backlogs."""
-        ripe = self.requests.ripe
-        while ripe:
-            order = ripe.popleft()
+        ready_backlogs = self.requests.ready_backlogs
+        while ready_backlogs:
+            order = ready_backlogs.popleft()
             backlog = order.backlog
-            while backlog and (not order.flying or order.kind is backlog[0].kind):
+            while backlog and (not order.in_flight or order.kind is backlog[0].kind):
                 self._dispatch(backlog.popleft())
 
     # ------------------------------------------------------- input from outside
@@ -436,8 +436,8 @@ class Replica:
         """Let one tick pass: elections and heartbeats, overdue requests, bindings of members."""
         self.now_ms, self.wall_ms = now_ms, wall_ms
         node, requests = self.node, self.requests
-        is_sound = self._executor.is_sound
-        if is_sound and node.core.ahead_ms != self.machine.ahead_ms:
+        is_usable = self._executor.is_usable
+        if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
             self._checkpoints.wanted = True  # after a restart, the election precedes log replay
         if self._listened or self._observed.tracking or len(self._waiters):
@@ -446,9 +446,9 @@ class Replica:
         node.tick(wall_ms, now_ms)
         self._applying.waits = False
         if node.removed and not self.removed:
-            self._fall_silent()
-        flying, waiting = self._proposals.tick(now_ms)
-        for request in flying:
+            self._refuse_all()
+        in_flight, waiting = self._proposals.tick(now_ms)
+        for request in in_flight:
             requests.refuse(request, UNKNOWN)
         for request in waiting:
             requests.refuse(request, NOT_APPLIED if request.sent or node.leader else NO_LEADER)
@@ -460,24 +460,24 @@ class Replica:
             requests.refuse(request, refusal)
         self._executor.blocked.end_waits(now_ms, now_ms + self._timeout_ms)
         self.repair.tick()
-        if is_sound:
+        if is_usable:
             self._own_entries.tick()
         else:
             told = self.repair.refusal
-            for request in self._executor.overdue_reads(now_ms if told is None else FOR_EVER):
+            for request in self._executor.overdue_reads(now_ms if told is None else FOREVER):
                 requests.refuse(request, told or NOT_CONFIRMED)
         if self._disk.slow(now_ms) and node.role is Role.LEADER:
             self._leave_slow_disk()
 
-    def _fall_silent(self) -> None:
+    def _refuse_all(self) -> None:
         """Refuse all requests: a removed node gets no entries any more (rule P5)."""
         requests, executor = self.requests, self._executor
         refusal = self.membership.leave()
         executor.missed = True
         for request, reply in [*self._changes.everything(self.node.id), *self.durability.everything()]:
             requests.finish(request, [reply])
-        flying, waiting = self._proposals.everything()
-        for request in flying:
+        in_flight, waiting = self._proposals.everything()
+        for request in in_flight:
             requests.refuse(request, UNKNOWN)
         due = [request for request in executor.due if request.replies is None]
         waiting += [*self._long.everything(), *self._levels.everything()]
@@ -499,17 +499,17 @@ class Replica:
         requests = self.requests
         for request, reply in [*self._changes.everything(), *self.durability.everything()]:
             requests.finish(request, [reply])
-        flying, waiting = self._proposals.everything()
-        for request in flying:
+        in_flight, waiting = self._proposals.everything()
+        for request in in_flight:
             requests.refuse(request, UNKNOWN)
         due = [request for request in self._executor.due if request.replies is None]
         waiting += [*self._long.everything(), *self._levels.everything()]
         for request in [*waiting, *self._reads.everything(), *due]:
             requests.refuse(request, NOT_APPLIED)
-        while requests.ripe:
-            order = requests.ripe.popleft()
+        while requests.ready_backlogs:
+            order = requests.ready_backlogs.popleft()
             while order.backlog:
-                order.flying += 1
+                order.in_flight += 1
                 requests.refuse(order.backlog.popleft(), NOT_APPLIED)
         finished, requests.finished = requests.finished, []
         return finished
@@ -546,7 +546,7 @@ class Replica:
             if not node.has_ready(disk_idle, take_committed):
                 # Commands queued while a payload was in flight may get no other turn to be proposed in.
                 may_leave = self._proposals.waiting and machine.applied_index > before
-                if not (requests.ripe or may_leave or self.repair.has_work):
+                if not (requests.ready_backlogs or may_leave or self.repair.has_work):
                     break
                 continue
             ready = node.ready(disk_idle, take_committed)
@@ -593,10 +593,10 @@ class Replica:
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
         self._move_backlogs()
         if not self._changes.idle:
-            for request, reply in self._changes.go_on(now_ms, self.configuration):
+            for request, reply in self._changes.poll(now_ms, self.configuration):
                 requests.finish(request, [reply])
         if len(self.durability):
-            for request, reply in self.durability.go_on(now_ms):
+            for request, reply in self.durability.poll(now_ms):
                 requests.finish(request, [reply])
         self._reads.flush(now_ms)
         if self._long.waiting and self._long.ready:
@@ -642,7 +642,7 @@ class Replica:
 
     def awaits(self, prefetch: Prefetch) -> bool:
         """Tell whether the results of `prefetch` are still needed."""
-        return prefetch is self._executor.prefetcher.under_way
+        return prefetch is self._executor.prefetcher.in_flight
 
     def prefetched(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
         """Accept the results of `prefetch`."""

@@ -59,7 +59,7 @@ class Reports:
             known is not None and (report.boot, report.sequence) <= (known.boot, known.sequence)
         ):
             return False
-        is_news = known is None or self.is_silent(source) or _gist(report) != _gist(known)
+        is_news = known is None or self.is_silent(source) or _summary(report) != _summary(known)
         self._newest[source], self._heard[source] = report, self._node.core.now
         if report.diverged:
             self._checksums.forget(source)
@@ -115,11 +115,11 @@ class Reports:
 
     def send(self, donor: NodeId) -> list[Message]:
         """Return a report for each node that supports them, if one is due or something has changed."""
-        node, gist = self._node, _gist(self.own(donor))
-        if node.removed or (gist == self._said and not self.due):
+        node, summary = self._node, _summary(self.own(donor))
+        if node.removed or (summary == self._said and not self.due):
             self.wanted = False
             return []
-        self._said, self.wanted = gist, False
+        self._said, self.wanted = summary, False
         self._sequence, self._sent = self._sequence + 1, node.core.now
         reports: list[Message] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
@@ -132,5 +132,5 @@ class Reports:
         return reports
 
 
-def _gist(report: ApplyReport) -> tuple[int, ...]:
+def _summary(report: ApplyReport) -> tuple[int, ...]:
     return report.boot, report.returned, report.failed, report.verdicts, report.diverged, report.donor

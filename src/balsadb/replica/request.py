@@ -30,7 +30,7 @@ class RequestKind(IntEnum):
     """Reads of a READONLY connection, answered from whatever this node has applied."""
     CHANGE = 4
     """One RAFT ADD, REMOVE, REPLACE or TRANSFER."""
-    COPIES = 5
+    WAIT = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
     """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script (`long_writes.py`)."""
@@ -122,13 +122,13 @@ class Request:
 class ConnectionOrder:
     """Keeps the requests of one connection in order. `owner` is opaque data of the driver."""
 
-    __slots__ = ("answered", "backlog", "flying", "held_bytes", "kind", "owner", "written")
+    __slots__ = ("answered", "backlog", "held_bytes", "in_flight", "kind", "owner", "written")
 
     def __init__(self, owner: Any = None) -> None:
         self.owner = owner
         self.kind = RequestKind.READ
-        """Kind of the requests in flight, where `flying` is not 0."""
-        self.flying = 0
+        """Kind of the requests in flight, where `in_flight` is not 0."""
+        self.in_flight = 0
         """Requests dispatched and not answered."""
         self.backlog: deque[Request] = deque()
         """Requests that wait for those of another kind to finish. The connection bounds it by not reading."""
@@ -141,4 +141,4 @@ class ConnectionOrder:
 
     def admits(self, kind: RequestKind) -> bool:
         """Tell whether a request of `kind` may be dispatched now."""
-        return not self.backlog and (self.flying == 0 or self.kind is kind)
+        return not self.backlog and (self.in_flight == 0 or self.kind is kind)

@@ -28,7 +28,7 @@ class Touched:
 
 def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[Touched]:
     """Return the keys that an entry changed. `payload` is the entry's payload if this node proposed it."""
-    requests, ends = _places(payload)
+    requests, ends = _request_ends(payload)
     found: list[Touched] = []
     for name, (first, last) in changes.items():
         place = bisect_right(ends, first) if first >= 0 else len(ends)
@@ -39,13 +39,13 @@ def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[
 
 def note_reads(reads: list[tuple[int, bytes]], payload: Payload) -> None:
     """Record in each request of `payload` the keys that its scripts read."""
-    requests, ends = _places(payload)
+    requests, ends = _request_ends(payload)
     for position, key in reads:
         request = requests[bisect_right(ends, position)]
         request.seen_keys = [*request.seen_keys, key]
 
 
-def _places(payload: Payload | None) -> tuple[list[Request], list[int]]:
+def _request_ends(payload: Payload | None) -> tuple[list[Request], list[int]]:
     """Return the requests of a payload, and the exclusive end position of each one's commands."""
     requests = [] if payload is None else payload.requests
     return requests, list(accumulate([len(request.commands) for request in requests]))

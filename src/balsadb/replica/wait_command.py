@@ -30,7 +30,7 @@ class WaitCommands:
     def add(self, request: Request, now_ms: int) -> Reply:
         """Return the reply to `request` if it is already satisfied; otherwise block it and return None."""
         wanted = Copies(request.commands[0])
-        reply = self._look(wanted, request.order.written)
+        reply = self._reply_if_satisfied(wanted, request.order.written)
         if reply is None:
             self._waiting[request] = wanted, now_ms + wanted.timeout_ms if wanted.timeout_ms else 0
         return reply
@@ -41,21 +41,21 @@ class WaitCommands:
 
     def count(self, argv: Command, index: Index) -> Reply:
         """Return the reply without blocking, as inside a transaction."""
-        return self._tell(Copies(argv), *self.copies(index))
+        return self._reply(Copies(argv), *self.copies(index))
 
-    def _look(self, wanted: Copies, index: Index) -> Reply:
+    def _reply_if_satisfied(self, wanted: Copies, index: Index) -> Reply:
         local, others = self.copies(index)
         return (
-            self._tell(wanted, local, others) if local >= wanted.local and others >= wanted.others else None
+            self._reply(wanted, local, others) if local >= wanted.local and others >= wanted.others else None
         )
 
-    def _tell(self, wanted: Copies, local: int, others: int) -> Reply:
+    def _reply(self, wanted: Copies, local: int, others: int) -> Reply:
         return [local, others] if wanted.files else others
 
-    def go_on(self, now_ms: int) -> Iterator[tuple[Request, Reply]]:
+    def poll(self, now_ms: int) -> Iterator[tuple[Request, Reply]]:
         """Remove and yield the requests that are satisfied or have timed out, with their replies."""
         for request, (wanted, until_ms) in list(self._waiting.items()):
-            reply = self._look(wanted, request.order.written)
+            reply = self._reply_if_satisfied(wanted, request.order.written)
             if reply is None and until_ms and until_ms <= now_ms:
                 reply = self.count(request.commands[0], request.order.written)
             if reply is not None:

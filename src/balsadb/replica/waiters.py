@@ -19,7 +19,7 @@ from balsadb.kv.state.change_feed import Change
 from balsadb.kv.store.key_encoding import followed
 from balsadb.replica.request import Request
 
-FOR_EVER: Final = 2**62
+FOREVER: Final = 2**62
 """The deadline of a wait without a timeout."""
 SPARE_TIMES: Final = 64
 """Stale timeouts are purged once the heap exceeds twice the number of blocked commands by this many."""
@@ -28,7 +28,7 @@ SPARE_TIMES: Final = 64
 class Waiter:
     """One blocked command."""
 
-    __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "under_way", "until_ms")
+    __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "retrying", "until_ms")
 
     def __init__(
         self, number: int, request: Request, awaited: BlockedOn, reply: Blocked, until_ms: int
@@ -42,7 +42,7 @@ class Waiter:
         self.until_ms = until_ms
         self.reply = reply
         """The result of the command's latest attempt."""
-        self.under_way = False
+        self.retrying = False
         """True while the command is being retried."""
         self.gone = False
         """True once the command was answered or its client disconnected."""
@@ -89,7 +89,7 @@ class Waiters:
     ) -> Waiter:
         """Block a command whose first attempt found nothing."""
         self._number += 1
-        until_ms = now_ms + reply.timeout_ms if reply.timeout_ms else FOR_EVER
+        until_ms = now_ms + reply.timeout_ms if reply.timeout_ms else FOREVER
         waiter = self._by_request[request] = Waiter(self._number, request, awaited, reply, until_ms)
         self._needing += awaited.needed
         if awaited.prefix is not None:
@@ -102,7 +102,7 @@ class Waiters:
 
     def park_again(self, waiter: Waiter, reply: Blocked) -> None:
         """Keep a command blocked after a retry found nothing."""
-        waiter.reply, waiter.under_way = reply, False
+        waiter.reply, waiter.retrying = reply, False
 
     def _enter(self, waiter: Waiter, names: list[bytes]) -> None:
         waiter.names = names
@@ -140,10 +140,10 @@ class Waiters:
         for waiter in self.by_name.get(name, {}).values():
             if not count and not self._needing:
                 break
-            if waiter.under_way or not (waiter.awaited.needed or (count and waiter.awaited.kind == kind)):
+            if waiter.retrying or not (waiter.awaited.needed or (count and waiter.awaited.kind == kind)):
                 continue
             count -= waiter.awaited.kind == kind and count > 0
-            waiter.under_way = True
+            waiter.retrying = True
             found.append(waiter.request)
         return found
 
@@ -155,7 +155,7 @@ class Waiters:
             waiter = heappop(self._until)[2]
             if waiter.gone:
                 continue
-            if waiter.under_way:
+            if waiter.retrying:
                 later.append(waiter)
             else:
                 found.append((waiter.request, waiter.reply))
@@ -183,8 +183,8 @@ class Waiters:
             del others[waiter.number]
             if not others:
                 del self.by_name[name]
-        return None if waiter.under_way else waiter.reply
+        return None if waiter.retrying else waiter.reply
 
     def everything(self) -> list[Request]:
         """Return all blocked commands that are not being retried."""
-        return [waiter.request for waiter in self._by_request.values() if not waiter.under_way]
+        return [waiter.request for waiter in self._by_request.values() if not waiter.retrying]

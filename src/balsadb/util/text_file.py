@@ -20,7 +20,7 @@ TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
 
 MARK: Final = codecs.BOM_UTF8
 """The UTF-8 byte order mark, which Windows editors and shells prepend."""
-_OTHER_MARKS: Final = (
+_OTHER_BOMS: Final = (
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
@@ -51,7 +51,7 @@ def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda 
 
 def plain(data: bytes) -> bytes:
     """Convert `data` to UTF-8 without a BOM. Data that has no BOM is returned unchanged."""
-    for mark, encoding in _OTHER_MARKS:
+    for mark, encoding in _OTHER_BOMS:
         if data.startswith(mark):
             with contextlib.suppress(UnicodeError):  # random bytes may only look like a BOM
                 return data[len(mark) :].decode(encoding).encode()

@@ -40,7 +40,7 @@ Identity: TypeAlias = Annotated[bytes, Meta(max_length=64)]
 Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
 MaybeDigest: TypeAlias = Annotated[bytes, Meta(max_length=32)]
 Address: TypeAlias = Annotated[str, Meta(max_length=512)]
-Sentence: TypeAlias = Annotated[str, Meta(max_length=512)]
+Reason: TypeAlias = Annotated[str, Meta(max_length=512)]
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
@@ -117,7 +117,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
 class Refused(msgspec.Struct, frozen=True, array_like=True):
     """Rejects a `Hello`; the connection closes after it."""
 
-    reason: Sentence
+    reason: Reason
     """An error message for the dialler's operator. Truncated to fit when it is encoded."""
     removed_from: Identity = b""
     """The id of the cluster that has permanently excluded the dialler, or empty.

@@ -34,7 +34,7 @@ CLERK = (
         "a write with an open outcome moves to the next session",
         "S1",
         NETWORK,
-        ("client.call_queue:CallQueue._rehome", "if call.is_open:", "if False:"),
+        ("client.call_queue:CallQueue._detach_from_session", "if call.is_open:", "if False:"),
     ),
     scripted(
         "the lowest number that waits for an answer is told too high",

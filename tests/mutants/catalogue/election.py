@@ -57,9 +57,9 @@ ELECTION = (
         "a candidate asks before its own vote is durable",
         "paper, figure 2",
         400,
-        ("raft.election:_stand", "core.hold(request)", "core.outbox.append(request)"),
+        ("raft.election:_request_votes", "core.hold(request)", "core.outbox.append(request)"),
         (
-            "raft.election:_stand",
+            "raft.election:_request_votes",
             "core.hold(VoteResponse(core.id, core.id, core.term, True))",
             "core.state.votes[core.id] = True\n    _count(core, core.state)",
         ),

@@ -16,7 +16,7 @@ FEED_BUGS = (
         "P1",
         40,
         (
-            "replica.proposals:Proposals.bury",
+            "replica.proposals:Proposals.discard_dead",
             "for request in payload.requests]",
             "for request in payload.requests if not request.waits]",
         ),
@@ -26,14 +26,14 @@ FEED_BUGS = (
         "a waiting command runs twice for two elements",
         "P2",
         40,
-        ("replica.waiters:Waiters.wake", "waiter.under_way or not (", "not ("),
+        ("replica.waiters:Waiters.wake", "waiter.retrying or not (", "not ("),
         focus=FEEDS,
     ),
     mutant(
         "a client that stops waiting leaves a command that takes an element",
         "P2",
         40,
-        ("replica.waiters:Waiters.forget", "None if waiter.under_way else waiter.reply", "waiter.reply"),
+        ("replica.waiters:Waiters.forget", "None if waiter.retrying else waiter.reply", "waiter.reply"),
         focus=CALM,
     ),
     mutant(
@@ -57,7 +57,7 @@ FEED_BUGS = (
         "clients wait at a node that was removed",
         "P5",
         "replica/test_missed_messages.py::test_a_node_that_was_removed_misses_messages_and_lets_no_command_wait",
-        ("replica.replica:Replica._fall_silent", "*due, *self._waiters.everything()", "*due"),
+        ("replica.replica:Replica._refuse_all", "*due, *self._waiters.everything()", "*due"),
     ),
     mutant(
         "a message is delivered before it is committed",

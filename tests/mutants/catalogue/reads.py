@@ -36,7 +36,7 @@ READS = (
             "replica.reads:Reads.flush",
             "if self._node.read_index(self._context):",
             "if self._node.leader != self._node.id:\n"
-            "        self._confirmed.append((0, self._node.term, Question(requests, now_ms)))\n"
+            "        self._confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms)))\n"
             "    elif self._node.read_index(self._context):",
         ),
     ),
@@ -100,7 +100,7 @@ READS = (
         "reads that a lost leader has confirmed wait for ever",
         "R3",
         "replica/test_reads.py::test_a_read_confirmed_at_an_entry_that_a_later_term_lost_asks_again",
-        ("replica.reads:Reads.flush", "self._confirm_anew()", "pass"),
+        ("replica.reads:Reads.flush", "self._requeue_confirmed()", "pass"),
     ),
     scripted(
         "a round is acknowledged only when the disk is done",

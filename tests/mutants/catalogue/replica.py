@@ -11,7 +11,7 @@ REPLICA = (
             "replica.proposals:Proposals.flush",
             "if window and (window[-1].term != node.term or",
             "if window and window[-1].term != node.term:\n"
-            "            self.bury(node.term)\n"
+            "            self.discard_dead(node.term)\n"
             "            continue\n"
             "        if window and (False or",
         ),
@@ -20,7 +20,7 @@ REPLICA = (
         "payloads of the present term are taken for dead",
         "P1",
         20,
-        ("replica.proposals:Proposals.bury", "window[0].term >= term", "window[0].term > term"),
+        ("replica.proposals:Proposals.discard_dead", "window[0].term >= term", "window[0].term > term"),
     ),
     mutant(
         "a payload that ran runs again",
@@ -107,7 +107,7 @@ REPLICA = (
         40,
         (
             "replica.request:ConnectionOrder.admits",
-            "return not self.backlog and (self.flying == 0 or self.kind is kind)",
+            "return not self.backlog and (self.in_flight == 0 or self.kind is kind)",
             "return True",
         ),
     ),
@@ -144,7 +144,7 @@ REPLICA = (
         "P3",
         40,
         (
-            "replica.proposals:Proposals.bury",
+            "replica.proposals:Proposals.discard_dead",
             "self._requeue([request for payload in window for request in payload.requests])",
             "pass",
         ),

@@ -14,7 +14,7 @@ from balsadb.client.commands.sets import Sets
 from balsadb.client.commands.sorted_sets import SortedSets
 from balsadb.client.commands.streams import Streams
 from balsadb.client.front import Text
-from balsadb.client.methods import Offering
+from balsadb.client.methods import CommandHost
 
 __all__ = ["Commands"]
 
@@ -28,6 +28,6 @@ class Commands(
     Streams[Text],
     Bitmaps[Text],
     Scripts[Text],
-    Offering,
+    CommandHost,
 ):
     """The command methods of all data types."""

@@ -8,11 +8,11 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from balsadb.client.encoding import Word
-from balsadb.client.recipes.leases import Places
+from balsadb.client.recipes.leases import LeasedSlots
 from balsadb.client.recipes.steps import AnyClerk, InSteps, Steps
 
 
-class Election(Places[AnyClerk]):
+class Election(LeasedSlots[AnyClerk]):
     """A lock whose holder, the leader, publishes its name: `clerk.election("scheduler")`."""
 
     _kind = "election"

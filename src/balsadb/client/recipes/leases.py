@@ -102,7 +102,7 @@ class Hold:
         return time.monotonic() < self.ends_at
 
 
-class Places(Managed[AnyClerk]):
+class LeasedSlots(Managed[AnyClerk]):
     """A fixed number of leased slots under one name. Threads or tasks may share an instance."""
 
     _kind = ""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from balsadb.client.recipes.leases import Places
+from balsadb.client.recipes.leases import LeasedSlots
 from balsadb.client.recipes.steps import AnyClerk
 
 
-class Lock(Places[AnyClerk]):
+class Lock(LeasedSlots[AnyClerk]):
     """A distributed lock with a lease and a fencing token: `clerk.lock("name")`.
 
     with clerk.lock("report") as lock:

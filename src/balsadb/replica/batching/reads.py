@@ -28,8 +28,8 @@ class ReadBatching:
         self._looks = 0
         """Polls that remain before the wait ends."""
 
-    def wait(self, waiting: int, under_way: int, asked_ms: int | None, now_ms: int) -> Wait:
-        """Return how long the `waiting` reads should wait, while `under_way` reads await a read index.
+    def wait(self, waiting: int, in_flight: int, asked_ms: int | None, now_ms: int) -> Wait:
+        """Return how long the `waiting` reads should wait, while `in_flight` reads await a read index.
 
         `asked_ms` is when the newest unanswered ReadIndex request was sent, or None.
         """
@@ -37,7 +37,7 @@ class ReadBatching:
         if (
             asked_ms is not None
             and now_ms - asked_ms < options.answer_ms_max
-            and waiting + under_way >= options.collect_reads_min
+            and waiting + in_flight >= options.collect_reads_min
         ):
             return Wait.BRIEFLY
         many = self._together >= options.collect_reads_min

@@ -27,16 +27,16 @@ class WriteBatching:
         self._left_ms = 0
         """When the newest batch was proposed."""
 
-    def wait(self, requests: int, commands: int, under_way: int, disk_idle: bool, now_ms: int) -> Wait:
+    def wait(self, requests: int, commands: int, in_flight: int, disk_idle: bool, now_ms: int) -> Wait:
         """Return how long the queued `requests`, which hold `commands` commands, should wait.
 
-        `under_way` is the number of requests in flight.
+        `in_flight` is the number of requests in flight.
         """
-        if under_way:
+        if in_flight:
             # Larger batches lower the latency of all clients, including those that wait.
             options = self._options
             busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
-            if busy and commands < options.collect_commands_min and under_way + requests > LONE_REQUESTS:
+            if busy and commands < options.collect_commands_min and in_flight + requests > LONE_REQUESTS:
                 return Wait.PROGRESS
         else:
             wait = self._clients.wait(commands, now_ms)

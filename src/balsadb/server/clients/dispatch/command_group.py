@@ -176,7 +176,7 @@ class CommandGroup:
     def request(self, order: ConnectionOrder, readonly: bool) -> Request:
         """Make the request for the replica. Only called with `answers` > 0."""
         if self.change is not None:
-            kind = RequestKind.COPIES if self.waits else RequestKind.CHANGE
+            kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE
             request = Request(order, kind, [self.change], (), 1, self.size)
             request.waits = self.waits
             return request
