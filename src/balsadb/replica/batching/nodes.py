@@ -1,19 +1,18 @@
-"""Whether batches of several nodes enter the leader's log together.
+"""Decides when the batches of several nodes are appended to the leader's log together.
 
-Clients of all nodes write. Each node makes a batch of what its own clients have sent, and the leader gets
-them one after the other. If it appends each as it comes, every one is a write, a sync and a round of messages
-of its own, which costs all nodes more than the batch itself. Clients that were answered together send their
-next commands together, so the leader lets a batch wait a moment for those of other nodes that have been
-coming regularly.
+Each node batches its own clients' writes, and the leader receives the batches one after another. Appending
+each on arrival costs a write, an fsync and a round of messages per batch, which is more than the batch
+itself. Clients that were answered together send again together, so the leader briefly holds a batch for those
+of other nodes that have been arriving regularly.
 
-Any stall of one node parts them, and then each comes while another one's batch is under way. Nothing would
-bring them together again but a longer wait, once: until that batch has run, and its clients are back.
+A stall of one node puts the nodes out of phase, so that each batch arrives while another is in flight. Only
+one longer wait realigns them: until that batch has run and its clients have sent again.
 
 This helps only where nodes are close together. Where each message takes half a millisecond, a batch would
 mostly wait for messages.
 
-It is a guess, and a wait in vain costs time. So a node that kept the others waiting has to come more often
-than before until it is expected again.
+A wrong guess adds latency. So a node that kept the others waiting must arrive regularly for longer before it
+is expected again.
 """
 
 from __future__ import annotations
@@ -27,58 +26,58 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import ReplicaOptions
 
 REGULAR: Final = 3
-"""A node that came this many times lately is expected the next time."""
+"""A node whose batches joined this many recent groups is expected in the next one."""
 REGULAR_MAX: Final = 255
-"""The same for nodes that were waited for in vain again and again."""
+"""The limit to which that threshold doubles for a node that repeatedly fails to arrive."""
 LATELY: Final = 4
-"""The count of a node starts again at 0 when this many groups entered the log without it."""
+"""A node's count is reset when it has missed more than this many consecutive groups."""
 NEAR_US_MAX: Final = 400
 """With a longer round trip a node neither waits nor is waited for: clients would lose by that."""
 MANY: Final = 4
-"""A node that came with fewer commands is not waited for: its clients don't send all at once."""
+"""A node whose last batch had fewer commands is not waited for: its clients don't send in lockstep."""
 HELD_MAX: Final = 16
 """Proposals of other nodes that may wait; one more ends the wait."""
 
 
 class _Attendance:
-    """How regularly a node has come."""
+    """How regularly a node's batches have arrived."""
 
     __slots__ = ("commands", "index", "missed", "needed", "times")
 
     def __init__(self) -> None:
         self.times = 0
-        """How often it has come, but for pauses of up to `LATELY` groups."""
+        """Number of groups that the node has joined, tolerating gaps of up to `LATELY` groups."""
         self.needed = REGULAR
-        """So often it must have come to be expected."""
+        """Value of `times` from which the node is expected."""
         self.missed = 0
-        """How many groups have entered the log since."""
+        """Consecutive groups that the node has missed."""
         self.commands = 0
-        """How many it came with the last time."""
+        """Number of commands in the node's last batch."""
         self.index: Index = 0
-        """They are in the log up to here."""
+        """Last log index of the group that held the node's last batch."""
 
     @property
     def expected(self) -> bool:
-        """Tell whether others wait for it."""
+        """Tell whether other nodes' batches wait for this node's."""
         return self.times >= self.needed and self.commands >= MANY
 
 
 class NodeBatching:
-    """The group of batches that has come to this node, the leader, and the nodes that are still expected."""
+    """The leader's current group of held batches, and the nodes that it still expects."""
 
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
         self._node = node
         self._options = options
         self._known: dict[NodeId, _Attendance] = {}
         self._here: dict[NodeId, int] = {}
-        """The nodes that have come, each with its number of commands."""
+        """The nodes in the current group, each with its number of commands."""
         self._far: set[NodeId] = set()
         self._held: list[Propose] = []
-        """What the others sent, in the order of its arrival."""
+        """The held proposals of other nodes, in arrival order."""
         self._began_ms = self._since_ms = 0
-        """When the first one came, and when the last one came or was answered."""
+        """When the group began, and when a node last arrived or had its previous batch committed."""
         self._away = 0
-        """How many of the expected had a batch under way at the last look."""
+        """Number of expected nodes that had a batch in flight at the last poll."""
 
     @property
     def waiting(self) -> bool:
@@ -86,11 +85,11 @@ class NodeBatching:
         return bool(self._held)
 
     def place(self, node: NodeId, distance_us: int) -> None:
-        """Note how far away a node is."""
+        """Record the round-trip time to a node."""
         (self._far.add if distance_us > NEAR_US_MAX else self._far.discard)(node)
 
     def hold(self, message: Propose, wall_ms: int, now_ms: int) -> None:
-        """Take what another node proposes."""
+        """Hold a proposal of another node for the current group."""
         if len(self._held) == HELD_MAX:
             self._enter(wall_ms, now_ms)
         self._come(message.source, sum(map(count_commands, message.payloads)), now_ms)
@@ -102,7 +101,7 @@ class NodeBatching:
         return self._complete(now_ms)
 
     def flush(self, wall_ms: int, now_ms: int) -> None:
-        """Let what the others sent into the log, behind what the leader has, unless it should wait."""
+        """Append the held proposals after the leader's own, unless the group should keep waiting."""
         if self._here and (self._node.role is not Role.LEADER or self._complete(now_ms)):
             self._enter(wall_ms, now_ms)
 
@@ -152,7 +151,7 @@ class NodeBatching:
             if node in self._here:
                 continue
             known.missed += 1
-            if known.expected:  # all that was here has waited for it, in vain
+            if known.expected:  # the whole group waited for it in vain
                 known.times, known.needed = 0, min(2 * known.needed, REGULAR_MAX)
             elif known.missed > LATELY:
                 known.times = 0
