@@ -139,7 +139,7 @@ READS = (
         "replica/test_reads.py::test_the_state_is_as_old_as_the_newest_question_whose_answer_is_applied",
         (
             "replica.reads:Reads.runnable",
-            "max(self._fresh_ms or 0, question.asked_ms)",
+            "max(self._fresh_ms or 0, batch.asked_ms)",
             "self._asked_last_ms",
         ),
     ),
