@@ -11,12 +11,12 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Checkpoint
-from balsadb.kv.store.expiry_index import make_hint, split_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import NAMED
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.kv.store.records import Record, deadline_of
 
-HINTS = st.builds(make_hint, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
+HINTS = st.builds(make_expiry_entry, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
 KEYS = st.integers(0, 11).map(lambda number: b"key-%02d" % number)
 VALUES = st.binary(max_size=6) | st.just(b"x" * 700)
 CACHE_BYTES = st.sampled_from([0, 500, 2_000, 1_000_000])
@@ -123,7 +123,7 @@ class DeltaModel(RuleBasedStateMachine):
 
     @rule(hint=HINTS, present=st.booleans())
     def set_or_drop_a_hint(self, hint: bytes, present: bool) -> None:
-        self.store.hint(hint, present)
+        self.store.set_expiry_entry(hint, present)
         (self.hints.add if present else self.hints.discard)(hint)
 
     @rule()
@@ -132,7 +132,7 @@ class DeltaModel(RuleBasedStateMachine):
 
     @rule(now=st.integers(0, 12), limit=st.integers(1, 3))
     def ask_what_is_due(self, now: int, limit: int) -> None:
-        due = sorted(hint for hint in self.hints if split_hint(hint)[0] <= now)
+        due = sorted(hint for hint in self.hints if split_expiry_entry(hint)[0] <= now)
         assert self.store.deadlines.due(now, limit) == due[:limit]
 
     @invariant()
@@ -140,7 +140,7 @@ class DeltaModel(RuleBasedStateMachine):
         if getattr(self, "store", None) is not None:
             next_ms = self.store.deadlines.next_ms
             assert (next_ms is None) <= (not self.hints)
-            assert all(split_hint(hint)[0] >= next_ms for hint in self.hints)
+            assert all(split_expiry_entry(hint)[0] >= next_ms for hint in self.hints)
 
     @rule(start=KEYS | st.just(b""), count=st.integers(1, 5))
     def look_at_a_slice(self, start: bytes, count: int) -> None:
@@ -208,7 +208,7 @@ class DeltaModel(RuleBasedStateMachine):
         write(self.base, checkpoint)
         store.written(checkpoint)
         self.written, self.written_hints = self.frozen.pop(0)
-        assert self.base.hints(b"", 1_000) == sorted(self.written_hints)
+        assert self.base.expiry_entries(b"", 1_000) == sorted(self.written_hints)
         assert checkpoint.bookkeeping.keys == len(self.written)
         assert list(self.base.sorted_items()) == sorted(self.written.items())
 

@@ -127,7 +127,7 @@ def test_keys_of_another_state_are_not_taken(rig):
 def few_hints(monkeypatch):
     """So few hints in memory that most are on the disk."""
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
-    monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
+    monkeypatch.setattr(expiry_index, "REFILL_ENTRIES", 2)
     for module in (active_expiry, machine):
         monkeypatch.setattr(module, "EXPIRED_PER_ENTRY_MAX", 3)
 

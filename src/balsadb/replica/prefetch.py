@@ -36,15 +36,15 @@ Keys that are still missing then are read on demand.
 class Prefetch:
     """Keys that are needed in memory before something can run (rule R5)."""
 
-    __slots__ = ("base", "forgotten", "hints", "keys", "needs", "room", "slices")
+    __slots__ = ("base", "evictions", "expiry_start", "keys", "needs", "room", "slices")
 
     def __init__(
         self,
         needs: Needs,
         base: Backend,
-        forgotten: int,
+        evictions: int,
         room: int = 0,
-        hints: bytes | None = None,
+        expiry_start: bytes | None = None,
         slices: tuple[tuple[bytes, int], ...] = (),
     ) -> None:
         self.needs = needs
@@ -53,9 +53,9 @@ class Prefetch:
         """Remaining budget for values, in bytes. Beyond it only headers are read, until a value is needed."""
         self.base = base
         """The backend to read from."""
-        self.forgotten = forgotten
+        self.evictions = evictions
         """Lets `CachedStore.prefetched` detect results that went stale during the read."""
-        self.hints = hints
+        self.expiry_start = expiry_start
         """Position from which to read ahead in the expiry index, or None."""
         self.slices = slices
         """Key ranges to read ahead for scans, as (start, number of keys)."""
@@ -84,7 +84,7 @@ class Prefetcher:
         """Cumulative key count for each entry or read in the current prefetch."""
         self._first_index = 0
         """Index of the first entry in the current prefetch."""
-        self._hints_read = False
+        self._expiry_index_read = False
         """True once the part of the expiry index that the next entry needs has been prefetched."""
         self._reads = 0
         """How many of the reads that are due have all their keys in memory."""
@@ -108,7 +108,7 @@ class Prefetcher:
         if prefetch is not self.in_flight:
             return
         self.in_flight = None
-        self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.forgotten)
+        self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.evictions)
         if len(records) < len(prefetch.keys) and self._ends:
             served = max(1, bisect_right(self._ends, len(records)))
             self._rounds = 0
@@ -134,8 +134,8 @@ class Prefetcher:
         if self.in_flight is not None:
             return False
         while (start := self._machine.cold_deadlines(first.time_ms)) is not None:
-            self._hints_read = not self._hints_read
-            if self._hints_read:
+            self._expiry_index_read = not self._expiry_index_read
+            if self._expiry_index_read:
                 self._for_reads = False
                 self.in_flight = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
                 return False

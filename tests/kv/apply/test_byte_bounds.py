@@ -11,7 +11,7 @@ from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store import cached_store, expiry_index, headers
 from balsadb.kv.store.cached_store import CachedStore
-from balsadb.kv.store.expiry_index import ExpiryIndex, make_hint
+from balsadb.kv.store.expiry_index import ExpiryIndex, make_expiry_entry
 from balsadb.kv.store.headers import Headers
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua.runtime import patterns
@@ -45,10 +45,10 @@ def test_headers_of_long_keys():
 def test_hints_of_long_keys_leave_memory_and_are_found_when_they_are_due():
     base = MemoryBackend()
     index = ExpiryIndex(base)
-    hints = [make_hint(1 + number, long_key(number, 4_096)) for number in range(4_000)]
+    hints = [make_expiry_entry(1 + number, long_key(number, 4_096)) for number in range(4_000)]
     for hint in hints:
         index.set(hint)
-    base.hint_set.update(index.freeze())
+    base.expiry_index.update(index.freeze())
     index.written()
     assert sum(map(len, index.known_due(10_000, len(hints)))) <= expiry_index.NEAR_BYTES_MAX
     found: list[bytes] = []

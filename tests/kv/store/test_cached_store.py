@@ -59,7 +59,7 @@ def small_generations(monkeypatch):
     """What was read is forgotten in groups of a few records."""
     monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 700)
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
-    monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
+    monkeypatch.setattr(expiry_index, "REFILL_ENTRIES", 2)
 
 
 @pytest.mark.slow

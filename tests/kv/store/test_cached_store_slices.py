@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from balsadb.kv.store import cached_store, lazy_free, read_cache, record_table
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
-from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.key_count import COUNTED_KEYS
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
@@ -128,7 +128,7 @@ def test_reading_alone_keeps_memory_within_the_bound():
 
 
 def hint_all(store: CachedStore) -> None:
-    store.hint(make_hint(5, b"key:1"), True)
+    store.set_expiry_entry(make_expiry_entry(5, b"key:1"), True)
 
 
 def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoint():
@@ -142,10 +142,10 @@ def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoi
     store.put(b"after", (b"v", 2, 0))
     assert (len(store.buffer.changes), len(store), store.get(b"key:7")) == (1, 1, None)
     checkpoint = store.freeze(bookkeeping(2))
-    assert (len(checkpoint.changes), len(checkpoint.hints), checkpoint.cleared) == (1, 0, True)
+    assert (len(checkpoint.changes), len(checkpoint.expiry_changes), checkpoint.cleared) == (1, 0, True)
     write(store, base, checkpoint)
     assert list(base.records) == [b"after"]
-    assert base.hint_set == set()
+    assert base.expiry_index == set()
     assert checkpoint.bookkeeping.keys == 1
     while store.cache.trim():
         pass

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from mmap import PAGESIZE
 
-from balsadb.kv.store.existence_filter import BUCKET_BYTES, MARK_BYTES, ExistenceFilter
+from balsadb.kv.store.existence_filter import BUCKET_BYTES, FINGERPRINT_BYTES, ExistenceFilter
 
 
 def keys(count: int, start: int = 0) -> list[bytes]:
@@ -52,14 +52,14 @@ def test_nothing_is_there_after_a_clear():
 
 def test_a_full_one_forgets_what_came_first():
     presence = ExistenceFilter(0)  # a single bucket
-    room = BUCKET_BYTES // MARK_BYTES
+    room = BUCKET_BYTES // FINGERPRINT_BYTES
     for key in keys(room + 3):
         presence.add(key)
     assert [key in presence for key in keys(room + 3)] == [False] * 3 + [True] * room
 
 
 def test_it_holds_nearly_as_many_keys_as_it_has_room_for_at_half_load():
-    presence = ExistenceFilter(MARK_BYTES * 20_000)
+    presence = ExistenceFilter(FINGERPRINT_BYTES * 20_000)
     for key in keys(10_000):
         presence.add(key)
     assert sum(key in presence for key in keys(10_000)) > 9_500

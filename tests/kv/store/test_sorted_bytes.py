@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from balsadb.kv.store import sorted_bytes
-from balsadb.kv.store.expiry_index import ExpiryIndex, make_hint
+from balsadb.kv.store.expiry_index import ExpiryIndex, make_expiry_entry
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.sorted_bytes import SortedBytes
 
@@ -33,9 +33,9 @@ def test_it_agrees_with_a_set_while_it_grows_and_shrinks(monkeypatch):
 
 def test_hints_that_come_and_go_between_two_checkpoints_are_in_neither():
     deadlines = ExpiryIndex(MemoryBackend())
-    deadlines.set(make_hint(1, b"key"))
+    deadlines.set(make_expiry_entry(1, b"key"))
     deadlines.freeze()
     for moment in range(2, 100):
-        deadlines.drop(make_hint(moment - 1, b"key"))
-        deadlines.set(make_hint(moment, b"key"))
-    assert deadlines.freeze() == {make_hint(1, b"key"): False, make_hint(99, b"key"): True}
+        deadlines.drop(make_expiry_entry(moment - 1, b"key"))
+        deadlines.set(make_expiry_entry(moment, b"key"))
+    assert deadlines.freeze() == {make_expiry_entry(1, b"key"): False, make_expiry_entry(99, b"key"): True}

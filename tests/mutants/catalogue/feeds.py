@@ -123,7 +123,7 @@ FEED_BUGS = (
         "the random numbers of a script depend on the node",
         "S4",
         20,
-        ("kv.commands.scripting:_Commands.seed", "self._space.chance().draw()", "id(self._space) % 1000"),
+        ("kv.commands.scripting:_Commands.seed", "self._space.rng().draw()", "id(self._space) % 1000"),
         focus=FEEDS,
     ),
     mutant(

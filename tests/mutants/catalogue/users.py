@@ -43,19 +43,19 @@ USERS = (
         "a transaction lends rights",
         "S7",
         "kv/apply/test_acl.py::test_a_transaction_does_what_its_user_may_do_now",
-        ("kv.apply.execution:run_inside", "if space.asker is not None and", "if False and"),
+        ("kv.apply.execution:run_inside", "if space.caller is not None and", "if False and"),
     ),
     scripted(
         "commands in a session lend rights",
         "S7",
         "kv/apply/test_acl.py::test_once_does_not_lend_rights",
-        ("kv.apply.execution:run_inside", "if space.asker is not None and", "if False and"),
+        ("kv.apply.execution:run_inside", "if space.caller is not None and", "if False and"),
     ),
     scripted(
         "a session is open to every user who knows its id",
         "S2",
         "kv/apply/test_acl.py::test_a_session_is_there_for_its_user_alone",
-        ("kv.state.sessions:Sessions._living", "session.owner != self.asker or ", ""),
+        ("kv.state.sessions:Sessions._living", "session.owner != self.caller or ", ""),
     ),
     scripted(
         "a digest does not cover the users",
@@ -261,7 +261,7 @@ USERS = (
         "any user ends any session",
         "S2",
         "kv/state/test_sessions_of_users.py::test_the_operator_ends_any_session_and_others_only_their_own",
-        ("kv.state.sessions:Sessions.close", "(self.by_user and not self.asker)", "self.by_user"),
+        ("kv.state.sessions:Sessions.close", "(self.by_user and not self.caller)", "self.by_user"),
     ),
     scripted(
         "a session gives away what its user may not see any more",

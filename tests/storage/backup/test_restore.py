@@ -10,7 +10,7 @@ from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.sessions import Session
-from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.metadata import encode_bookkeeping
 from balsadb.kv.store.pages import HASH, Collection, make_leaf
 from balsadb.kv.store.records import encode_record
@@ -107,15 +107,15 @@ def test_keys_expire_in_the_new_cluster_when_they_would_have_in_the_old_one(tmp_
         batch.put(key, encode_record((b"v", 7, 0, deadline)))
     batch.put(b"c", encode_record((b"v", 7, 0)))
     batch.bookkeeping(encode_bookkeeping(bookkeeping(3)))
-    batch.hint(make_hint(3, b"stale"), True)
+    batch.set_expiry_entry(make_expiry_entry(3, b"stale"), True)
     store.write(batch)
     write_backup(str(tmp_path / "file"), store, 5)
     store.close()
     run(tmp_path / "file", tmp_path / "d")
     restored, store = machine(tmp_path / "d")
     assert list(restored.store.deadlines) == [
-        make_hint(1_700_000_003_000, b"b"),
-        make_hint(1_700_000_005_000, b"a"),
+        make_expiry_entry(1_700_000_003_000, b"b"),
+        make_expiry_entry(1_700_000_005_000, b"a"),
     ]
     assert restored.next_deadline_ms == 1_700_000_003_000
     restored.apply_empty(10, 5, 1_700_000_004_000)

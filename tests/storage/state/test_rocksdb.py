@@ -168,7 +168,7 @@ def test_damage_is_never_taken_for_an_absent_key(path):
 def test_any_history_over_either_base_is_answered_as_by_one_dict(backend, monkeypatch):
     monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 700)
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
-    monkeypatch.setattr(expiry_index, "REFILL_HINTS", 2)
+    monkeypatch.setattr(expiry_index, "REFILL_ENTRIES", 2)
 
     class Model(DeltaModel):
         new_base = backend.new

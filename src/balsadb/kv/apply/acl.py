@@ -114,11 +114,11 @@ class Users:
         account = self._accounts.get(name)
         return account if account is not None and account.user.born == born else Account(User(name, born))
 
-    def may(self, asker: AccountView | None, argv: list[bytes]) -> bool | None:
+    def may(self, caller: AccountView | None, argv: list[bytes]) -> bool | None:
         """Tell whether a client may run a command, or None if there is no such command."""
         if lookup(argv[0]) is None:
             return None
-        return asker is None or asker.refuse(argv) is None
+        return caller is None or caller.refuse(argv) is None
 
     def dry_run(self, name: bytes, argv: list[bytes]) -> Reply:
         """Return the reply of ACL DRYRUN."""

@@ -97,7 +97,7 @@ def _of_nodes(handler: Handler) -> Handler:
     """Restrict an internal command to entries that nodes propose themselves; for any user it is unknown."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
-        return handler(space, argv) if space.asker is None else unknown_command(argv)
+        return handler(space, argv) if space.caller is None else unknown_command(argv)
 
     return run
 
@@ -179,7 +179,7 @@ def _run_for(
         account = space.users.find(asker.user, asker.born)
         if isinstance(asker, SelectedCaller) and asker.database:
             space.select(min(asker.database, DATABASES - 1))
-        space.asker, space.sessions.asker = account, b"" if account is None else asker.user
+        space.caller, space.sessions.caller = account, b"" if account is None else asker.user
         while position < end:
             argv, space.position = commands[position], position
             # A transaction's header is not a command; its commands are checked one by one as they run.
@@ -194,7 +194,7 @@ def _run_for(
             else:
                 replies.append(refusal)
                 position += 1
-        space.asker, space.sessions.asker = None, b""
+        space.caller, space.sessions.caller = None, b""
         if space.database:
             space.select(0)
     return _run(space, commands, position, stop, replies)
@@ -424,7 +424,7 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
             return unknown_command(argv)
-    if space.asker is not None and (denied := space.asker.refuse(argv)) is not None:
+    if space.caller is not None and (denied := space.caller.refuse(argv)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied
@@ -521,9 +521,9 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     if refusal is not None:
         return refusal
     space.select(run_as_database(argv))
-    space.asker = account  # a script's commands are checked one by one as they run
+    space.caller = account  # a script's commands are checked one by one as they run
     reply = run_read(space, command)
-    space.asker = None
+    space.caller = None
     space.select(0)
     return reply
 
@@ -532,12 +532,12 @@ def _drawing(handler: Handler) -> Handler:
     """Give each read outside the log a new random seed, so that repeated calls return different samples."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
-        space.draws += 1
-        space.luck = space.draws
+        space.random_reads += 1
+        space.read_seed = space.random_reads
         try:
             return handler(space, argv)
         finally:
-            space.luck = 0
+            space.read_seed = 0
 
     return run
 

@@ -8,7 +8,7 @@ from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.side_effects import UNOWNED
 from balsadb.kv.store.cached_store import CachedStore
-from balsadb.kv.store.expiry_index import make_hint, split_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import Record, deadline_of
@@ -36,11 +36,11 @@ class ExpiringKeys:
         if next_ms is None or next_ms > now_ms:
             return 0
         due = store.deadlines.due(now_ms, limit)
-        for hint in due:
-            deadline, names = split_hint(hint)
+        for entry in due:
+            deadline, names = split_expiry_entry(entry)
             for name in names:
                 self._look(name, deadline, now_ms)
-            store.hint(hint, False)
+            store.set_expiry_entry(entry, False)
         return len(due)
 
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
@@ -64,7 +64,7 @@ class ExpiringKeys:
             space.notify(EXPIRED, b"expired", space.key(name))
             return True
         if is_later:
-            self._store.hint(make_hint(own_ms, name), True)
+            self._store.set_expiry_entry(make_expiry_entry(own_ms, name), True)
         return False
 
     def _look_at_fields(self, name: bytes, now_ms: int) -> None:
@@ -72,7 +72,7 @@ class ExpiringKeys:
         if isinstance(value, Collection) and has_deadlines(value):
             next_ms = Hash(self._space, value).next_deadline
             if next_ms > now_ms:
-                self._store.hint(make_hint(next_ms, name), True)
+                self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)
             elif next_ms:
                 self._expire_fields(name, now_ms)
 
@@ -91,4 +91,4 @@ class ExpiringKeys:
             space.remove(name, record)
             space.notify(GENERIC, b"del", space.key(name))
         elif then:
-            self._store.hint(make_hint(max(then, now_ms + 1), name), True)
+            self._store.set_expiry_entry(make_expiry_entry(max(then, now_ms + 1), name), True)

@@ -47,7 +47,7 @@ from balsadb.kv.store.census import Share, count_types
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.existence_filter import ExistenceFilter
-from balsadb.kv.store.expiry_index import split_hint
+from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_prefix, unquoted
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
@@ -249,7 +249,7 @@ class StateMachine:
             users=self._users.data,
             level=level,
             databases=databases.plain() if level else (),
-            births=databases.births if level else 0,
+            births=databases.last_id if level else 0,
             ahead_ms=self.ahead_ms,
             scripts=self._space.scripts.plain(),
             libraries=self._space.libraries.kept,
@@ -486,7 +486,7 @@ class StateMachine:
         if next_ms is None or next_ms > time_ms:
             return []
         due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
-        return [name for hint in due for name in split_hint(hint)[1] if not store.has_header(name)]
+        return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
 
     @property
     def observed(self) -> SideEffects:
@@ -641,7 +641,7 @@ class StateMachine:
             header = (*header, self._users.data)
         if self.level:
             databases = self._space.databases
-            state = databases.plain(), databases.births, self.ahead_ms, self._space.scripts.plain()
+            state = databases.plain(), databases.last_id, self.ahead_ms, self._space.scripts.plain()
             header = (*header, self.level, *state, *self._space.libraries.kept)
         if self.checksum or self.appliers:
             header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)

@@ -52,8 +52,8 @@ def changes(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _may_see(space: Keyspace, change: Change) -> bool:
-    asker, key = space.asker, change.key
-    return asker is None or key is None or asker.refuse([b"GET", key]) is None
+    caller, key = space.caller, change.key
+    return caller is None or key is None or caller.refuse([b"GET", key]) is None
 
 
 def _show(index: int, change: Change) -> Reply:

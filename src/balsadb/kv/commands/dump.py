@@ -197,7 +197,7 @@ def _store_hash(space: Keyspace, key: bytes, content: Fields) -> None:
     for field, value in content.values.items():
         date_ms = content.deadlines.get(field)
         found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.ahead_ms))
-    space.hint(key, found.next_deadline)
+    space.schedule_field_expiry(key, found.next_deadline)
 
 
 def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:

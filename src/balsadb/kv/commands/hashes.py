@@ -348,7 +348,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
             replies.append(2)
         else:
             found.put(field, value, deadline)
-            space.hint(argv[1], deadline)
+            space.schedule_field_expiry(argv[1], deadline)
             replies.append(1)
     space.settle(argv[1], collection)
     return replies

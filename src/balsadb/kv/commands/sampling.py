@@ -45,7 +45,7 @@ def draw(
 def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
     if not size or count == 0:
         return []
-    chance = space.chance()
+    chance = space.rng()
     if count is None:
         return [chance.below(size)]
     if min(abs(count), size if count > 0 else abs(count)) > ITEMS_MAX:

@@ -85,7 +85,7 @@ class _Commands(Host):
         self._known = known
         self._space = space
         self._inner = inner
-        is_watched = inner.asker is not None or inner.events != 0 or inner.observed.tracking
+        is_watched = inner.caller is not None or inner.events != 0 or inner.observed.tracking
         self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
         """True when a command in `DIRECT` needs nothing but its handler."""
 
@@ -132,10 +132,10 @@ class _Commands(Host):
         return found
 
     def seed(self) -> int:
-        return self._space.chance().draw()
+        return self._space.rng().draw()
 
     def may(self, words: list[bytes]) -> bool | None:
-        return self._space.users.may(self._space.asker, words)
+        return self._space.users.may(self._space.caller, words)
 
     def log(self, level: int, text: bytes) -> None:
         if level >= _NOTICE:

@@ -152,7 +152,7 @@ def _number(text: bytes) -> float:
 
 def _check_right(space: Keyspace, option: bytes) -> None:
     """Raise unless the user may read all keys, since a BY or GET pattern can name any key."""
-    if space.asker is not None and not space.asker.reads_all_keys:
+    if space.caller is not None and not space.caller.reads_all_keys:
         raise CommandFailed(
             ErrorReply(b"ERR %b option of SORT denied due to insufficient ACL permissions." % option)
         )

@@ -46,11 +46,11 @@ def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
     if not isinstance(value, Collection) or not pages:
         return value
     copy = value.copy()
-    copy.birth = space.bear()
+    copy.collection_id = space.allocate_id()
     selected = space.database
     space.select(database)
     for number, node in pages:
-        space.write_page(page_name(space.generation, copy.birth, number), node.copy())
+        space.write_page(page_name(space.generation, copy.collection_id, number), node.copy())
     space.count_pages(len(pages))
     space.select(selected)
     return copy
@@ -62,7 +62,7 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
     left = [number for root in collection.roots if isinstance(root, Branch) for number in root.numbers]
     while left:
         number = left.pop()
-        record = space.records.get(page_name(space.generation, collection.birth, number))
+        record = space.records.get(page_name(space.generation, collection.collection_id, number))
         assert record is not None
         node = record[0]
         assert not isinstance(node, bytes | Collection)

@@ -48,11 +48,11 @@ command [argument ...]`. It never appears in the log."""
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(Batch)
-_ASKED_DECODER: Final = msgspec.msgpack.Decoder(CallerBatch)
+_CALLER_DECODER: Final = msgspec.msgpack.Decoder(CallerBatch)
 _SELECTED_DECODER: Final = msgspec.msgpack.Decoder(SelectedBatch)
 _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
     PLAIN_VERSION: _DECODER,
-    USERS: _ASKED_DECODER,
+    USERS: _CALLER_DECODER,
     TYPES: _SELECTED_DECODER,
     ROBUST: _SELECTED_DECODER,
 }
@@ -69,15 +69,15 @@ def encode_batch(
     boot: int,
     sequence: int,
     commands: list[list[bytes]],
-    askers: Sequence[Caller] = (),
+    callers: Sequence[Caller] = (),
     level: int = 0,
 ) -> bytes:
     """Encode a batch in the format of the cluster's feature level."""
     if level >= TYPES:
         version = _ROBUST if level >= ROBUST else _SELECTED
-        return version + _ENCODER.encode((node, boot, sequence, commands, askers))
-    if askers:
-        named = [(asker.start, asker.count, asker.user, asker.born) for asker in askers]
+        return version + _ENCODER.encode((node, boot, sequence, commands, callers))
+    if callers:
+        named = [(caller.start, caller.count, caller.user, caller.born) for caller in callers]
         return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))
     return _PLAIN + _ENCODER.encode((node, boot, sequence, commands))
 

@@ -29,7 +29,7 @@ from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import RecordSpace
-from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, end_of, pages_of
@@ -64,18 +64,18 @@ class Keyspace(RecordSpace):
     __slots__ = (
         "_inner",
         "ahead_ms",
-        "asker",
+        "caller",
         "classes",
         "cursors",
         "digests",
-        "draws",
         "events",
         "history",
         "inside",
         "libraries",
-        "luck",
         "observed",
+        "random_reads",
         "read_bytes",
+        "read_seed",
         "scripting",
         "scripts",
         "sessions",
@@ -115,11 +115,11 @@ class Keyspace(RecordSpace):
         """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
         self.events = 0
         """`classes`, or 0 if neither keyspace nor keyevent channels are enabled."""
-        self.asker: AccountView | None = None
+        self.caller: AccountView | None = None
         """The user of the running command; None for one with all permissions (rule S7)."""
-        self.draws = 0
+        self.random_reads = 0
         """Number of reads outside the log that have used randomness."""
-        self.luck = 0
+        self.read_seed = 0
         """Extra random seed, so that successive reads outside the log differ. 0 for commands in the log."""
         self.skips: tuple[int, ...] = ()
         """Positions in the current entry that a verdict says to skip (rule S9)."""
@@ -155,7 +155,7 @@ class Keyspace(RecordSpace):
         self.databases.take(outer.databases)
         self.observed.follow(outer.observed)
         self.select(outer.database)
-        self.index, self.position, self.asker = outer.index, outer.position, outer.asker
+        self.index, self.position, self.caller = outer.index, outer.position, outer.caller
         self.level, self.ahead_ms, self.events = outer.level, outer.ahead_ms, outer.events
         self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
         self.steps = 0
@@ -184,9 +184,9 @@ class Keyspace(RecordSpace):
 
     def recover(self) -> None:
         """Reset the per-command state after a command has raised an exception."""
-        self._inner = self.asker = None
-        self.sessions.asker = b""
-        self.scripting = self.luck = 0
+        self._inner = self.caller = None
+        self.sessions.caller = b""
+        self.scripting = self.read_seed = 0
         self.select(0)
 
     @property
@@ -307,9 +307,9 @@ class Keyspace(RecordSpace):
         The pages are kept if `successor` is the same collection with a new expiry time.
         """
         if isinstance(value, Collection) and value.pages:
-            if isinstance(successor, Collection) and successor.birth == value.birth:
+            if isinstance(successor, Collection) and successor.collection_id == value.collection_id:
                 return
-            self.records.drop([pages_of(self.generation, value.birth)], value.pages)
+            self.records.drop([pages_of(self.generation, value.collection_id)], value.pages)
             self.count_pages(-value.pages)
 
     def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
@@ -341,24 +341,24 @@ class Keyspace(RecordSpace):
             else:
                 value = value.copy()  # another key may hold it
         self._set(name, value, deadline_ms)
-        self._move_hint(name, former_ms, deadline_ms)
+        self._move_expiry_entry(name, former_ms, deadline_ms)
         if isinstance(value, Collection) and has_deadlines(value):
-            self.hint(key, Hash(self, value).next_deadline)
+            self.schedule_field_expiry(key, Hash(self, value).next_deadline)
         return None
 
-    def hint(self, key: bytes, deadline_ms: int) -> None:
+    def schedule_field_expiry(self, key: bytes, deadline_ms: int) -> None:
         """Add an expiry entry for a hash, so that its fields are checked at `deadline_ms`."""
         if deadline_ms:
-            self.records.hint(make_hint(deadline_ms, self.name(key)), True)
+            self.records.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
-    def _move_hint(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
+    def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.level >= _TYPES:
             return  # extending a TTL is common; the old entry is moved when its time comes
         if former_ms != deadline_ms:
             if former_ms:
-                self.records.hint(make_hint(former_ms, name), False)
+                self.records.set_expiry_entry(make_expiry_entry(former_ms, name), False)
             if deadline_ms:
-                self.records.hint(make_hint(deadline_ms, name), True)
+                self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
 
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
         """Set a key and keep its TTL, or return an error reply."""
@@ -399,7 +399,7 @@ class Keyspace(RecordSpace):
                 self._release(value)
         self.databases.count_keys(self.database, -1)
         if len(record) == 4:
-            self.records.hint(make_hint(record[3], name), False)
+            self.records.set_expiry_entry(make_expiry_entry(record[3], name), False)
 
     # -------------------------------------------------------------- collections
 
@@ -493,9 +493,9 @@ class Keyspace(RecordSpace):
         """Empty a key's collection in constant time, and return it for writing."""
         collection = self.own(key, kind, trees)
         if collection.pages:
-            self.records.drop([pages_of(self.generation, collection.birth)], collection.pages)
+            self.records.drop([pages_of(self.generation, collection.collection_id)], collection.pages)
             self.count_pages(-collection.pages)
-        collection.birth, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
+        collection.collection_id, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
         self.effects.append("renew")
         collection.roots[:] = [empty_leaf() for _ in range(trees)]
         collection.measure()
@@ -505,10 +505,10 @@ class Keyspace(RecordSpace):
         """Return the reply of a blocking command that found no data."""
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
 
-    def chance(self) -> Rng:
+    def rng(self) -> Rng:
         """Return a random generator for the running command. For a logged command it is the same on all
         replicas."""
-        return Rng(self.index, self.position, self.luck)
+        return Rng(self.index, self.position, self.read_seed)
 
     # ---------------------------------------------------------------- databases
 

@@ -157,7 +157,7 @@ class Sessions:
     def __init__(self) -> None:
         self.term_ms = 0
         """Log time of the first entry of the latest term. Part of the replicated state."""
-        self.asker = b""
+        self.caller = b""
         """Name of the user whose commands are running; empty for `default`."""
         self.by_user = False
         """True once the feature level has per-user quotas and ends sessions with their user
@@ -230,7 +230,7 @@ class Sessions:
         """Return the id of the living session with this nonce, or of a new one (rule S1)."""
         session = self._by_nonce.get(nonce)
         if session is not None and self._end_ms(session) > self._now_ms:
-            if session.owner != self.asker:
+            if session.owner != self.caller:
                 return SESSION_OF_ANOTHER
             self._hear(session, revision)
             return session.id
@@ -238,11 +238,11 @@ class Sessions:
             self._remove(session)  # expired, but not removed yet
         if len(self._by_id) >= SESSIONS_MAX:
             return SESSION_TABLE_FULL
-        own = self._shares.get(self.asker) if self.by_user else None
+        own = self._shares.get(self.caller) if self.by_user else None
         if own is not None and not _may_grow(len(own.ids), len(self._by_id), SESSIONS_MAX):
             return USER_SESSIONS_FULL
         # The id includes the position, so that two sessions opened by one batch differ too.
-        session = Session(b"%b-%d-%d" % (nonce, *revision), nonce, round_up(ttl_ms), self.asker)
+        session = Session(b"%b-%d-%d" % (nonce, *revision), nonce, round_up(ttl_ms), self.caller)
         session.heard_ms, session.heard = self._now_ms, revision
         self._put(session)
         self._latest = session
@@ -261,29 +261,29 @@ class Sessions:
     def close(self, id: bytes) -> ErrorReply | None:
         """Close a session, or return an error reply if the caller may not. An unknown id is not an error."""
         session = self._by_id.get(id)
-        if session is not None and (session.owner == self.asker or (self.by_user and not self.asker)):
+        if session is not None and (session.owner == self.caller or (self.by_user and not self.caller)):
             self._remove(session)
         elif session is not None and self._end_ms(session) > self._now_ms:
             return SESSION_LIVES
         return None
 
-    def follow_users(self, births: dict[bytes, int]) -> None:
+    def follow_users(self, created_indexes: dict[bytes, int]) -> None:
         """End sessions with their users from now on. Until now a session belonged to any user of the same
         name.
 
-        `births` maps each user's name to the log index at which the user was created.
+        `created_indexes` maps each user's name to the log index at which the user was created.
         """
         self.by_user = True
         for owner in list(self._shares):
-            self.end_former(owner, births.get(owner, _NEVER))
+            self.end_former(owner, created_indexes.get(owner, _NEVER))
 
-    def end_former(self, owner: bytes, born: int) -> None:
-        """End the sessions that earlier users of a name opened up to log index `born`."""
+    def end_former(self, owner: bytes, created_index: int) -> None:
+        """End the sessions that earlier users of a name opened up to log index `created_index`."""
         share = self._shares.get(owner)
         if share is None or not self.by_user:
             return
         for id in list(share.ids):
-            if int(id.rsplit(b"-", 2)[1]) <= born:  # the log index at which it was opened
+            if int(id.rsplit(b"-", 2)[1]) <= created_index:  # the log index at which it was opened
                 self._remove(self._by_id[id])
 
     def describe(self, id: bytes) -> Reply:
@@ -354,7 +354,7 @@ class Sessions:
 
     def _living(self, id: bytes) -> Session | None:
         session = self._by_id.get(id)
-        if session is None or session.owner != self.asker or self._end_ms(session) <= self._now_ms:
+        if session is None or session.owner != self.caller or self._end_ms(session) <= self._now_ms:
             return None
         return session
 

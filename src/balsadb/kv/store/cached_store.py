@@ -229,13 +229,13 @@ class CachedStore(Records):
         self.buffer.dropped_records += count
         self.key_count.estimate -= count
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index, or delete it."""
         if present:
-            self.deadlines.set(hint)
+            self.deadlines.set(entry)
         else:
-            self.deadlines.drop(hint)
-        self.buffer.changed_bytes += len(hint)
+            self.deadlines.drop(entry)
+        self.buffer.changed_bytes += len(entry)
 
     def clear(self) -> None:
         """Delete all keys without visiting them: the next checkpoint has a range deletion (rule S5)."""

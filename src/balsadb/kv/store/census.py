@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 from balsadb.kv.store.databases import Databases
-from balsadb.kv.store.key_encoding import NAMED, birth_of, generation_of, key_prefix, unquoted
+from balsadb.kv.store.key_encoding import NAMED, collection_id_of, generation_of, key_prefix, unquoted
 from balsadb.kv.store.pages import TYPE_NAMES, Collection
 from balsadb.kv.store.records import Record
 
@@ -38,7 +38,7 @@ def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -
             continue  # flushed, but not yet deleted from disk
         size = len(value if isinstance(value, bytes) else value.encode())
         if name >= NAMED and not name.startswith(key_prefix(generation)):
-            owners[birth_of(name)].bytes += size
+            owners[collection_id_of(name)].bytes += size
             continue
         key = name.removeprefix(key_prefix(generation)) if generation else unquoted(name)
         type = TYPE_NAMES[value.kind if isinstance(value, Collection) else 0]
@@ -47,5 +47,5 @@ def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -
         share.bytes += len(key) + size
         share.elements += value.count if isinstance(value, Collection) else 1
         if isinstance(value, Collection) and value.pages:
-            owners[value.birth] = share
+            owners[value.collection_id] = share
     return sorted(found.values(), key=lambda share: (share.database, TYPE_NAMES.index(share.type)))

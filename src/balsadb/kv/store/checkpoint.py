@@ -53,7 +53,7 @@ class Batch(Protocol):
     def remove(self, key: bytes) -> None:
         """Delete a key if it exists."""
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index, or delete it if it exists."""
 
     def clear(self) -> None:
@@ -98,7 +98,7 @@ class Backend(Protocol):
     def last_key(self, end: bytes) -> bytes | None:
         """Return the greatest key before `end`, or None."""
 
-    def hints(self, start: bytes, count: int) -> list[bytes]:
+    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` sorted expiry entries from `start` on. May be called from a worker thread."""
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
@@ -114,7 +114,7 @@ class Checkpoint:
         "changes",
         "cleared",
         "dropped",
-        "hints",
+        "expiry_changes",
         "layer",
         "needs_fingerprints",
         "pinned_bytes",
@@ -128,7 +128,7 @@ class Checkpoint:
         changes: dict[bytes, Cell | None],
         blind: set[bytes],
         size: int,
-        hints: dict[bytes, bool] | None = None,
+        expiry_changes: dict[bytes, bool] | None = None,
         cleared: bool = False,
         needs_fingerprints: bool = False,
         dropped: list[Range] | None = None,
@@ -145,7 +145,7 @@ class Checkpoint:
         """Bytes of keys and values written. Includes overwritten values until `build` recomputes it."""
         self.pinned_bytes = 0
         """Memory that the checkpoint's pages pin until it is written, beyond `size`."""
-        self.hints = hints or {}
+        self.expiry_changes = expiry_changes or {}
         """Expiry entries that were added (True) or deleted (False)."""
         self.cleared = cleared
         """True if all keys and expiry entries were deleted before `changes` were made (rule S5)."""
@@ -184,10 +184,10 @@ class Checkpoint:
         yield
         batch.bookkeeping(encode_bookkeeping(self.bookkeeping))
         yield from self._build_sessions(batch)
-        for hints in _in_order(self.hints):
+        for entries in _in_order(self.expiry_changes):
             yield
-            for hint in hints:
-                batch.hint(hint, self.hints[hint])
+            for entry in entries:
+                batch.set_expiry_entry(entry, self.expiry_changes[entry])
         if self.dropped:
             batch.drop(self.dropped)
 

@@ -140,9 +140,9 @@ class RecordSpace:
         if self._direct is not None:
             self._direct.buffer.changed_bytes += page.size
 
-    def bear(self) -> int:
+    def allocate_id(self) -> int:
         """Allocate an id for a collection that is getting its first page."""
-        return self.databases.bear()
+        return self.databases.allocate_id()
 
     def count_pages(self, count: int) -> None:
         """Add `count`, which may be negative, to the database's page count."""

@@ -37,7 +37,7 @@ class Databases:
     """Per-database counts, part of the replicated state. The lists are copy-on-write, so a transaction can
     share them."""
 
-    __slots__ = ("births", "generations", "keys", "kinds", "pages")
+    __slots__ = ("generations", "keys", "kinds", "last_id", "pages")
 
     def __init__(self) -> None:
         self.generations: list[int] = list(range(DATABASES))
@@ -49,13 +49,13 @@ class Databases:
         """Number of collection pages in each database."""
         self.kinds: list[tuple[int, ...]] = [()] * DATABASES
         """Collection counts by database and kind. No command's reply depends on them."""
-        self.births: int = DATABASES
+        self.last_id: int = DATABASES
         """The last id allocated to a generation or to a collection with pages."""
 
     def take(self, other: Databases) -> None:
         """Adopt the counts of another instance."""
         self.generations, self.keys = other.generations, other.keys
-        self.pages, self.kinds, self.births = other.pages, other.kinds, other.births
+        self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
 
     def count_keys(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's key count."""
@@ -83,10 +83,10 @@ class Databases:
         counts[0] = records - sum(self.pages) - sum(counts)
         return dict(zip(TYPE_NAMES, counts, strict=True))
 
-    def bear(self) -> int:
+    def allocate_id(self) -> int:
         """Return an id that was never used before."""
-        self.births += 1
-        return self.births
+        self.last_id += 1
+        return self.last_id
 
     def size(self, database: int, records: int) -> int:
         """Return how many keys a database has; `records` is the number of all records."""
@@ -109,7 +109,7 @@ class Databases:
         count."""
         count = self.size(database, records) + self.pages[database]
         ranges = names_of(self.generations[database])
-        self.generations = _with(self.generations, database, self.bear())
+        self.generations = _with(self.generations, database, self.allocate_id())
         self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)
         self.kinds = _with(self.kinds, database, ())
         return ranges, count
@@ -121,20 +121,20 @@ class Databases:
 
     def clear(self) -> None:
         """Flush all databases. Database 0 returns to generation 0, whose keys have no prefix."""
-        births = self.births
+        last_id = self.last_id
         self.take(Databases())
-        self.births = births
+        self.last_id = last_id
 
     def plain(self) -> Plain:
         """Return generations and counts in the form that `load` takes."""
         return tuple(zip(self.generations, self.keys, self.pages, strict=True))
 
-    def load(self, plain: Plain, births: int, kinds: Kinds) -> None:
+    def load(self, plain: Plain, last_id: int, kinds: Kinds) -> None:
         """Restore from stored metadata. An empty `plain` means that only database 0 was ever used."""
         self.take(Databases())
         if plain:
             self.generations = [row[0] for row in plain]
             self.keys = [row[1] for row in plain]
             self.pages = [row[2] for row in plain]
-            self.births = births
+            self.last_id = last_id
             self.kinds = list(kinds) or self.kinds

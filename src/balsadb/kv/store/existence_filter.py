@@ -17,11 +17,11 @@ from hashlib import blake2s
 from mmap import mmap
 from typing import Final
 
-MARK_BYTES: Final = 8
-BUCKET_BYTES: Final = 8 * MARK_BYTES
+FINGERPRINT_BYTES: Final = 8
+BUCKET_BYTES: Final = 8 * FINGERPRINT_BYTES
 """A bucket holds eight fingerprints and fills one CPU cache line. A full bucket evicts its oldest."""
 
-_HALVES: Final = struct.Struct(f"<Q{MARK_BYTES}s")
+_HALVES: Final = struct.Struct(f"<Q{FINGERPRINT_BYTES}s")
 
 
 class ExistenceFilter:
@@ -49,38 +49,38 @@ class ExistenceFilter:
 
     def __contains__(self, key: bytes) -> bool:
         """Tell whether a key is known to exist. False means unknown, not absent."""
-        bucket, mark = self._place(key)
-        return self._find(mark, bucket) >= 0
+        bucket, fingerprint = self._place(key)
+        return self._find(fingerprint, bucket) >= 0
 
     def add(self, key: bytes) -> bool:
         """Record that a key is on disk, or will be by the time it is evicted; tell whether that was known."""
-        bucket, mark = self._place(key)
-        if self._find(mark, bucket) >= 0:
+        bucket, fingerprint = self._place(key)
+        if self._find(fingerprint, bucket) >= 0:
             return True
         end = bucket + BUCKET_BYTES
-        self._table[bucket:end] = mark + self._table[bucket : end - MARK_BYTES]
+        self._table[bucket:end] = fingerprint + self._table[bucket : end - FINGERPRINT_BYTES]
         return False
 
     def discard(self, key: bytes) -> None:
         """Record that a key no longer exists."""
-        bucket, mark = self._place(key)
-        place = self._find(mark, bucket)
+        bucket, fingerprint = self._place(key)
+        place = self._find(fingerprint, bucket)
         if place >= 0:
-            self._table[place : place + MARK_BYTES] = bytes(MARK_BYTES)
+            self._table[place : place + FINGERPRINT_BYTES] = bytes(FINGERPRINT_BYTES)
 
     def _place(self, key: bytes) -> tuple[int, bytes]:
         """Return the offset of a key's bucket, and its fingerprint."""
         whole = self._begin.copy()
         whole.update(key)
-        number, mark = _HALVES.unpack(whole.digest())
-        return number % self._buckets * BUCKET_BYTES, mark
+        number, fingerprint = _HALVES.unpack(whole.digest())
+        return number % self._buckets * BUCKET_BYTES, fingerprint
 
-    def _find(self, mark: bytes, bucket: int) -> int:
+    def _find(self, fingerprint: bytes, bucket: int) -> int:
         """Return the table offset of a fingerprint in a bucket, or -1."""
         table, end = self._table, bucket + BUCKET_BYTES
-        place = table.find(mark, bucket, end)
-        while place % MARK_BYTES and place > 0:
+        place = table.find(fingerprint, bucket, end)
+        while place % FINGERPRINT_BYTES and place > 0:
             # An unaligned match is a coincidence. It must not hide the real fingerprint, which would then
             # survive the deletion of its key.
-            place = table.find(mark, place + 1, end)
+            place = table.find(fingerprint, place + 1, end)
         return place

@@ -32,7 +32,7 @@ rest must be more than one log entry can expire."""
 NEAR_BYTES_MAX: Final = 8 * 1024 * 1024
 """Byte limit of `near`, since keys may be long. As many entries as one log entry can expire are always
 kept."""
-REFILL_HINTS: Final = 512
+REFILL_ENTRIES: Final = 512
 """Entries read from disk at a time, which takes about a millisecond."""
 DEADLINE_MAX: Final = 2**63 - 1
 """The latest possible expiry time."""
@@ -43,25 +43,25 @@ _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
 """Sorts after every entry."""
 
 
-def make_hint(deadline_ms: int, name: bytes) -> bytes:
+def make_expiry_entry(deadline_ms: int, name: bytes) -> bytes:
     """Return the expiry entry for a storage key."""
     return deadline_ms.to_bytes(DEADLINE_BYTES, "big") + unquoted(name)
 
 
-def split_hint(hint: bytes) -> tuple[int, list[bytes]]:
+def split_expiry_entry(entry: bytes) -> tuple[int, list[bytes]]:
     """Return an entry's expiry time and the storage keys that it may refer to.
 
     Keys of generation 0 are stored unescaped in an entry. One that begins with FF can't be told from a
     storage key of another generation, so both candidates are returned.
     """
-    key = hint[DEADLINE_BYTES:]
-    return _DEADLINE.unpack_from(hint)[0], [key] if key < FIRST_OTHER else [quoted(key), key]
+    key = entry[DEADLINE_BYTES:]
+    return _DEADLINE.unpack_from(entry)[0], [key] if key < FIRST_OTHER else [quoted(key), key]
 
 
 class ExpiryBackend(Protocol):
     """The on-disk part of the expiry index."""
 
-    def hints(self, start: bytes, count: int) -> list[bytes]:
+    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` sorted entries from `start` on."""
 
 
@@ -88,23 +88,23 @@ class ExpiryIndex:
 
     # ------------------------------------------------------------------ changes
 
-    def set(self, hint: bytes) -> None:
+    def set(self, entry: bytes) -> None:
         """Add an entry, which may already exist."""
-        if hint < self._horizon and self._near.add(hint):
-            if hint not in self._changes:
-                self._fresh.add(hint)
+        if entry < self._horizon and self._near.add(entry):
+            if entry not in self._changes:
+                self._fresh.add(entry)
             self._shrink()
-        self._changes[hint] = True
+        self._changes[entry] = True
 
-    def drop(self, hint: bytes) -> None:
+    def drop(self, entry: bytes) -> None:
         """Delete an entry if it exists."""
-        if hint in self._fresh:
-            self._fresh.discard(hint)
-            del self._changes[hint]
+        if entry in self._fresh:
+            self._fresh.discard(entry)
+            del self._changes[entry]
         else:
-            self._changes[hint] = False
-        if hint < self._horizon:
-            self._near.discard(hint)
+            self._changes[entry] = False
+        if entry < self._horizon:
+            self._near.discard(entry)
 
     def clear(self) -> None:
         """Delete all entries, including those on disk."""
@@ -155,12 +155,12 @@ class ExpiryIndex:
     def refill(self) -> None:
         """Read the next entries from disk and advance the horizon."""
         start, overlay, hidden = self._horizon, *self._overlay()
-        found = [] if hidden else self._base.hints(start, REFILL_HINTS)
-        end = found[-1] + b"\0" if len(found) == REFILL_HINTS else _END
-        known = {hint for hint in found if overlay.get(hint, True)}
-        known.update(hint for hint, present in overlay.items() if present and start <= hint < end)
-        for hint in sorted(known):
-            self._near.add(hint)
+        found = [] if hidden else self._base.expiry_entries(start, REFILL_ENTRIES)
+        end = found[-1] + b"\0" if len(found) == REFILL_ENTRIES else _END
+        known = {entry for entry in found if overlay.get(entry, True)}
+        known.update(entry for entry, present in overlay.items() if present and start <= entry < end)
+        for entry in sorted(known):
+            self._near.add(entry)
         self._horizon = end
         self._shrink()
 
@@ -180,15 +180,15 @@ class ExpiryIndex:
         overlay, hidden = self._overlay()
         start = b""
         while not hidden:
-            found = self._base.hints(start, REFILL_HINTS)
-            end = found[-1] + b"\0" if len(found) == REFILL_HINTS else _END
-            known = {hint for hint in found if overlay.get(hint, True)}
-            known.update(hint for hint, present in overlay.items() if present and start <= hint < end)
+            found = self._base.expiry_entries(start, REFILL_ENTRIES)
+            end = found[-1] + b"\0" if len(found) == REFILL_ENTRIES else _END
+            known = {entry for entry in found if overlay.get(entry, True)}
+            known.update(entry for entry, present in overlay.items() if present and start <= entry < end)
             yield from sorted(known)
             if end == _END:
                 return
             start = end
-        yield from sorted(hint for hint, present in overlay.items() if present)
+        yield from sorted(entry for entry, present in overlay.items() if present)
 
     # --------------------------------------------------------------------- checkpoints
 

@@ -48,7 +48,7 @@ def _stand_in(value: Value) -> Value:
     if not isinstance(value, Collection):
         return LongString(len(value))
     empty = Collection(value.kind, [], value.size)
-    empty.birth, empty.pages = value.birth, value.pages
+    empty.collection_id, empty.pages = value.collection_id, value.pages
     return empty
 
 

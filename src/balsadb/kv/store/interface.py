@@ -56,7 +56,7 @@ class Records:
         resume at."""
         raise NotImplementedError
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index, or delete it."""
         raise NotImplementedError
 

@@ -45,13 +45,13 @@ def key_prefix(generation: int) -> bytes:
     return NAMED + _GENERATION.pack(generation) + _KEY
 
 
-def _page_prefix(generation: int, birth: int) -> bytes:
-    return NAMED + _GENERATION.pack(generation) + _PAGE + _NUMBER.pack(birth)
+def _page_prefix(generation: int, collection_id: int) -> bytes:
+    return NAMED + _GENERATION.pack(generation) + _PAGE + _NUMBER.pack(collection_id)
 
 
-def page_name(generation: int, birth: int, number: int) -> bytes:
+def page_name(generation: int, collection_id: int, number: int) -> bytes:
     """Return the storage key of a page."""
-    return _PAGE_NAME.pack(NAMED, generation, _PAGE, birth, number)
+    return _PAGE_NAME.pack(NAMED, generation, _PAGE, collection_id, number)
 
 
 def is_page(name: bytes) -> bool:
@@ -105,9 +105,9 @@ def key_of(name: bytes) -> bytes:
     return unquoted(name) if is_own_name(name) or name < NAMED else name[len(key_prefix(0)) :]
 
 
-def pages_of(generation: int, birth: int) -> Range:
+def pages_of(generation: int, collection_id: int) -> Range:
     """Return the range that holds all pages of a collection."""
-    return _page_prefix(generation, birth), _page_prefix(generation, birth + 1)
+    return _page_prefix(generation, collection_id), _page_prefix(generation, collection_id + 1)
 
 
 def names_of(generation: int) -> list[Range]:
@@ -121,7 +121,7 @@ def generation_of(name: bytes) -> int:
     return 0 if is_own_name(name) or name < NAMED else int(_GENERATION.unpack_from(name, len(NAMED))[0])
 
 
-def birth_of(name: bytes) -> int:
+def collection_id_of(name: bytes) -> int:
     """Return the id of the collection that a page belongs to."""
     return int(_NUMBER.unpack_from(name, _KIND_AT + len(_PAGE))[0])
 

@@ -13,11 +13,11 @@ from balsadb.kv.store.records import Record, decode_deadline, decode_record
 class MemoryBatch:
     """An atomic write batch under construction."""
 
-    __slots__ = ("changes", "cleared", "data", "dropped", "hint_changes", "sessions")
+    __slots__ = ("changes", "cleared", "data", "dropped", "expiry_changes", "sessions")
 
     def __init__(self) -> None:
         self.changes: list[tuple[bytes, bytes | None]] = []
-        self.hint_changes: list[tuple[bytes, bool]] = []
+        self.expiry_changes: list[tuple[bytes, bool]] = []
         self.sessions: list[tuple[bytes, bytes | None]] = []
         self.cleared = False
         self.dropped: Sequence[Range] = ()
@@ -31,9 +31,9 @@ class MemoryBatch:
         """Delete a key if it exists."""
         self.changes.append((key, None))
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index, or delete it if it exists."""
-        self.hint_changes.append((hint, present))
+        self.expiry_changes.append((entry, present))
 
     def clear(self) -> None:
         """Delete all keys and expiry entries. Must be called first."""
@@ -61,7 +61,7 @@ class MemoryBackend:
 
     def __init__(self) -> None:
         self.records: dict[bytes, bytes] = {}
-        self.hint_set: set[bytes] = set()
+        self.expiry_index: set[bytes] = set()
         self.stored_sessions: dict[bytes, bytes] = {}
         self.data = b""
         """The encoded metadata of the last checkpoint; empty before the first."""
@@ -97,9 +97,9 @@ class MemoryBackend:
         """Return the greatest key before `end`, or None."""
         return max((key for key in self.records if key < end), default=None)
 
-    def hints(self, start: bytes, count: int) -> list[bytes]:
+    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` sorted expiry entries from `start` on."""
-        return nsmallest(count, (hint for hint in self.hint_set if hint >= start))
+        return nsmallest(count, (entry for entry in self.expiry_index if entry >= start))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all sessions, encoded, by their ids."""
@@ -113,18 +113,18 @@ class MemoryBackend:
         """Apply a write batch."""
         if batch.cleared:
             self.records.clear()
-            self.hint_set.clear()
+            self.expiry_index.clear()
         for table, changes in ((self.records, batch.changes), (self.stored_sessions, batch.sessions)):
             for key, data in changes:
                 if data is None:
                     table.pop(key, None)
                 else:
                     table[key] = data
-        for hint, present in batch.hint_changes:
+        for entry, present in batch.expiry_changes:
             if present:
-                self.hint_set.add(hint)
+                self.expiry_index.add(entry)
             else:
-                self.hint_set.discard(hint)
+                self.expiry_index.discard(entry)
         for first, end in batch.dropped:
             for key in [key for key in self.records if first <= key < end]:
                 del self.records[key]
@@ -133,6 +133,6 @@ class MemoryBackend:
     def copy(self) -> MemoryBackend:
         """Return an independent copy of this backend."""
         copy = MemoryBackend()
-        copy.records, copy.hint_set, copy.data = dict(self.records), set(self.hint_set), self.data
+        copy.records, copy.expiry_index, copy.data = dict(self.records), set(self.expiry_index), self.data
         copy.stored_sessions = dict(self.stored_sessions)
         return copy

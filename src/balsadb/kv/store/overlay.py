@@ -24,7 +24,7 @@ class OverlayStore(Records):
         """The transaction's writes; None for a deleted key. Pages in here are private copies."""
         self._dropped: list[tuple[list[Range], int]] = []
         """The transaction's range deletions, each with its record count."""
-        self._hints: dict[bytes, bool] = {}
+        self._expiry_changes: dict[bytes, bool] = {}
         """Expiry entries that the transaction added (True) or deleted (False)."""
         self._cleared = False
         """True if the transaction deleted all keys; `_changes` then holds only later writes."""
@@ -120,9 +120,9 @@ class OverlayStore(Records):
         self._dropped.append((ranges, count))
         self._grown -= count
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index, or delete it."""
-        self._hints[hint] = present
+        self._expiry_changes[entry] = present
 
     def clear(self) -> None:
         """Delete all keys."""
@@ -145,14 +145,14 @@ class OverlayStore(Records):
                 base.remove(key)
         for ranges, count in self._dropped:
             base.drop(ranges, count)
-        if len(self._hints) > 0:
-            for hint, present in self._hints.items():
-                base.hint(hint, present)
+        if len(self._expiry_changes) > 0:
+            for entry, present in self._expiry_changes.items():
+                base.set_expiry_entry(entry, present)
 
     def discard(self) -> None:
         """Reset the overlay for the next transaction, whether or not it was merged."""
         self._changes.clear()
-        self._hints.clear()
+        self._expiry_changes.clear()
         if self._dropped:
             self._dropped = []
         self._cleared, self._grown, self._last_key, self._last = False, 0, None, None

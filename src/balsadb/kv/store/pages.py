@@ -268,7 +268,7 @@ def empty_leaf() -> Leaf:
 class Branch(Page):
     """An inner B+-tree node. The first child's separator key is empty, so that every key has a child."""
 
-    __slots__ = ("birth", "counts", "firsts", "generation", "names", "numbers")
+    __slots__ = ("collection_id", "counts", "firsts", "generation", "names", "numbers")
 
     def __init__(self, numbers: list[int], firsts: list[bytes], counts: list[int], size: int) -> None:
         self.numbers = numbers
@@ -279,13 +279,13 @@ class Branch(Page):
         self.patchable = False
         self.names: list[bytes] = []
         """Lazily filled cache of the children's storage keys. Not replicated; shared between copies."""
-        self.generation = self.birth = 0
+        self.generation = self.collection_id = 0
         """The generation and collection for which `names` is valid."""
 
     def copy(self) -> Branch:
         """Return an independent copy."""
         copy = Branch(self.numbers.copy(), self.firsts.copy(), self.counts.copy(), self.size)
-        copy.names, copy.generation, copy.birth = self.names, self.generation, self.birth
+        copy.names, copy.generation, copy.collection_id = self.names, self.generation, self.collection_id
         copy.patchable = self.patchable
         return copy
 
@@ -326,14 +326,14 @@ Node: TypeAlias = Leaf | Branch
 class Collection(Page):
     """The value of a key that is a hash, a list, a set, a sorted set or a stream."""
 
-    __slots__ = ("birth", "extra", "item_bytes", "kind", "next_number", "pages", "roots")
+    __slots__ = ("collection_id", "extra", "item_bytes", "kind", "next_number", "pages", "roots")
 
     def __init__(self, kind: int, roots: list[Node], size: int = 0) -> None:
         """Create a collection, and compute its size unless `size` is given."""
         self.kind = kind
         self.roots = roots
         """The root of each tree. The kind's module in `kv.types` says what the trees hold."""
-        self.birth = 0
+        self.collection_id = 0
         """Unique id in the storage keys of the collection's pages; 0 until it has a page. Never reused."""
         self.next_number = 1
         """Number of the next page to be allocated. Numbers are never reused."""
@@ -357,7 +357,7 @@ class Collection(Page):
     def copy(self) -> Collection:
         """Return a copy with independent roots. Pages are not copied."""
         copy = Collection(self.kind, [root.copy() for root in self.roots], self.size)
-        copy.birth, copy.next_number, copy.pages = self.birth, self.next_number, self.pages
+        copy.collection_id, copy.next_number, copy.pages = self.collection_id, self.next_number, self.pages
         copy.item_bytes = self.item_bytes
         if self.extra:
             copy.extra = _copied(self.extra)
@@ -366,7 +366,7 @@ class Collection(Page):
     def plain(self) -> list[Any]:
         """Return the page as nested lists, for `encode`."""
         roots = [root.plain() for root in self.roots]
-        plain = [_COLLECTION, self.kind, roots, self.birth, self.next_number, self.pages, self.extra]
+        plain = [_COLLECTION, self.kind, roots, self.collection_id, self.next_number, self.pages, self.extra]
         return plain if self.item_bytes == UNKNOWN else [*plain, self.item_bytes]
 
     @property
@@ -399,9 +399,9 @@ def apply_patch(page: Value, patch: Value) -> Page:
 def _page(plain: list[Any]) -> Page:
     if plain[0] != _COLLECTION:
         return _node(plain)
-    _, kind, roots, birth, next_number, pages, extra = plain[:7]
+    _, kind, roots, collection_id, next_number, pages, extra = plain[:7]
     found = Collection(kind, [_node(root) for root in roots])
-    found.birth, found.next_number, found.pages = birth, next_number, pages
+    found.collection_id, found.next_number, found.pages = collection_id, next_number, pages
     if len(plain) > 7:
         [item_bytes] = plain[7:]
         found.item_bytes = item_bytes

@@ -418,14 +418,18 @@ class Tree:
     # -------------------------------------------------------------------- pages
 
     def _name(self, number: int) -> bytes:
-        return page_name(self._space.generation, self._collection.birth, number)
+        return page_name(self._space.generation, self._collection.collection_id, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
         """Return a child's storage key. It is cached, because a new bytes object must be hashed and
         compared."""
-        generation, birth = self._space.generation, self._collection.birth
-        if not branch.names or branch.generation != generation or branch.birth != birth:
-            branch.names, branch.generation, branch.birth = [b""] * len(branch.numbers), generation, birth
+        generation, collection_id = self._space.generation, self._collection.collection_id
+        if not branch.names or branch.generation != generation or branch.collection_id != collection_id:
+            branch.names, branch.generation, branch.collection_id = (
+                [b""] * len(branch.numbers),
+                generation,
+                collection_id,
+            )
         name = branch.names[place]
         if not name:
             name = branch.names[place] = self._name(branch.numbers[place])
@@ -436,7 +440,7 @@ class Tree:
         page = self._space.page(name)
         if isinstance(page, (Leaf, Branch)):  # a tuple: compiled code rebuilds a union on each call
             return page
-        raise InvariantError(f"page {name!r} of collection {self._collection.birth} is missing")
+        raise InvariantError(f"page {name!r} of collection {self._collection.collection_id} is missing")
 
     def _own(self, name: bytes) -> Node:
         """Return a node that may be changed."""
@@ -479,8 +483,8 @@ class Tree:
     def _add(self, node: Node) -> int:
         """Store a node as a new page; return its page number."""
         collection = self._collection
-        if not collection.birth:
-            collection.birth = self._space.bear()
+        if not collection.collection_id:
+            collection.collection_id = self._space.allocate_id()
         if not collection.pages and self._space.level >= ROBUST:
             collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
         number = collection.next_number

@@ -38,7 +38,7 @@ class _Sampler:
 
     def __init__(self, space: RecordSpace, collection: Collection) -> None:
         self._space = space
-        self._birth = collection.birth
+        self._collection_id = collection.collection_id
         self._room = READ_BYTES_MAX
 
     def estimate(self, node: Node, leaves: int) -> int:
@@ -68,10 +68,10 @@ class _Sampler:
         return total + size * sum(node.counts[place] for place in rest) // items
 
     def _child(self, branch: Branch, place: int) -> Node:
-        name = page_name(self._space.generation, self._birth, branch.numbers[place])
+        name = page_name(self._space.generation, self._collection_id, branch.numbers[place])
         page = self._space.page(name)
         if not isinstance(page, (Leaf, Branch)):
-            raise InvariantError(f"page {name!r} of collection {self._birth} is missing")
+            raise InvariantError(f"page {name!r} of collection {self._collection_id} is missing")
         self._room -= page.size
         self._space.tree_looked += _LOOKS_A_LEAF
         return page

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.prefetch import Need
-from balsadb.kv.store.expiry_index import REFILL_HINTS
+from balsadb.kv.store.expiry_index import REFILL_ENTRIES
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
 from balsadb.kv.store.records import Record
 from balsadb.replica.prefetch import Prefetch
@@ -19,7 +19,7 @@ _VALUE: Final = Need.VALUE
 
 def is_short(prefetch: Prefetch) -> bool:
     """Tell whether a prefetch is so small that it is slow only if it has to wait for the disk."""
-    return len(prefetch.keys) <= SHORT_KEYS_MAX and prefetch.hints is None and not prefetch.slices
+    return len(prefetch.keys) <= SHORT_KEYS_MAX and prefetch.expiry_start is None and not prefetch.slices
 
 
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
@@ -44,8 +44,8 @@ def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record |
     Expiry index entries and key ranges are read again where they are used, because unflushed changes must be
     merged in there. That second read hits the block cache.
     """
-    if prefetch.hints is not None:
-        prefetch.base.hints(prefetch.hints, REFILL_HINTS)
+    if prefetch.expiry_start is not None:
+        prefetch.base.expiry_entries(prefetch.expiry_start, REFILL_ENTRIES)
     for start, count in prefetch.slices:
         prefetch.base.slice(start, count)
     while not read_some(prefetch, records):

@@ -119,13 +119,13 @@ def _describe(name: str, data: bytes) -> StateFile:
 
 
 def _encode(base: MemoryBackend) -> bytes:
-    return msgspec.msgpack.encode((base.records, sorted(base.hint_set), base.stored_sessions, base.data))
+    return msgspec.msgpack.encode((base.records, sorted(base.expiry_index), base.stored_sessions, base.data))
 
 
 def _decode(data: bytes) -> MemoryBackend:
     base = MemoryBackend()
-    records, hints, base.stored_sessions, base.data = msgspec.msgpack.decode(data, type=_Content)
-    base.records, base.hint_set = records, set(hints)
+    records, expiry_entries, base.stored_sessions, base.data = msgspec.msgpack.decode(data, type=_Content)
+    base.records, base.expiry_index = records, set(expiry_entries)
     return base
 
 

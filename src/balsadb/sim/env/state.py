@@ -28,7 +28,7 @@ class SimulatedStore:
     def __init__(self, state: SimulatedState, base: MemoryBackend) -> None:
         self.base = base
         self.get, self.get_many, self.count_present = base.get, base.get_many, base.count_present
-        self.slice, self.last_key, self.hints = base.slice, base.last_key, base.hints
+        self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
         self._state = state
 
@@ -49,7 +49,9 @@ class SimulatedStore:
 
     def close(self) -> None:
         """Close the store, so that further reads fail."""
-        vars(self).update(dict.fromkeys(("get", "get_many", "count_present", "slice", "hints"), _closed))
+        vars(self).update(
+            dict.fromkeys(("get", "get_many", "count_present", "slice", "expiry_entries"), _closed)
+        )
 
 
 def _closed(*_: object) -> NoReturn:

@@ -23,7 +23,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import DataError, StorageError, UsageError
-from balsadb.kv.store.expiry_index import make_hint
+from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping, version_of
 from balsadb.kv.store.records import deadline_of, decode_record
 from balsadb.kv.types.hashes import has_deadlines
@@ -211,10 +211,10 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, 
                     checkpoint.put(name, record)
                     decoded = decode_record(record)
                     if deadline_ms := deadline_of(decoded):
-                        checkpoint.hint(make_hint(deadline_ms, name), True)
+                        checkpoint.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
                     # Expires at once, then moves to the first field's expiry time.
                     if has_deadlines(decoded[0]):
-                        checkpoint.hint(make_hint(1, name), True)
+                        checkpoint.set_expiry_entry(make_expiry_entry(1, name), True)
                 if checkpoint.size >= TABLE_BYTES:
                     store.write(checkpoint)
                     checkpoint = store.batch()

@@ -28,8 +28,8 @@ RECORDS_END: Final = b"f"
 BOOKKEEPING: Final = b"m"
 SESSION: Final = b"s"
 SESSIONS_END: Final = b"t"
-HINT: Final = b"x"
-HINTS_END: Final = b"y"
+EXPIRY: Final = b"x"
+EXPIRY_END: Final = b"y"
 
 PART_BYTES: Final = 32 * 1024
 """A batch ends with the change that exceeds this size. RocksDB takes it within a tenth of a millisecond."""
@@ -77,7 +77,7 @@ class CheckpointBatch:
     def clear(self) -> None:
         """Delete all records and the expiry index with two range deletions. Must be called first."""
         self._into.delete_range(RECORD, RECORDS_END)
-        self._into.delete_range(HINT, HINTS_END)
+        self._into.delete_range(EXPIRY, EXPIRY_END)
 
     def put(self, key: bytes, record: bytes) -> None:
         """Set a key to an encoded record."""
@@ -104,12 +104,12 @@ class CheckpointBatch:
         del self._into[SESSION + id]
         self._count(0)
 
-    def hint(self, hint: bytes, present: bool) -> None:
+    def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an expiry index entry, or delete it whether or not it exists."""
         if present:
-            self._into[HINT + hint] = b""
+            self._into[EXPIRY + entry] = b""
         else:
-            del self._into[HINT + hint]
+            del self._into[EXPIRY + entry]
         self._count(0)
 
     def drop(self, ranges: Sequence[Range]) -> None:

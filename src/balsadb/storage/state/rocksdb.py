@@ -46,8 +46,8 @@ from balsadb.storage.io.space import SpaceKeeper
 from balsadb.storage.io.writeback import HANDED_BYTES, Writeback
 from balsadb.storage.state.checkpoint_batch import (
     BOOKKEEPING,
-    HINT,
-    HINTS_END,
+    EXPIRY,
+    EXPIRY_END,
     NAMED_RECORD,
     RECORD,
     RECORDS_END,
@@ -267,16 +267,16 @@ class StateStore:
         self._do("read", cursor.status)
         return stored_name(key) if key is not None and is_record(key) else None
 
-    def hints(self, start: bytes, count: int) -> list[bytes]:
+    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` expiry index entries from `start` on, in order."""
         found: list[bytes] = []
         cursor = self._do("read", self._database.iter)
-        cursor.seek(HINT + start)
+        cursor.seek(EXPIRY + start)
         while len(found) < count and cursor.valid():
             key = cursor.key()
-            if key >= HINTS_END:
+            if key >= EXPIRY_END:
                 break
-            found.append(key[len(HINT) :])
+            found.append(key[len(EXPIRY) :])
             cursor.next()
         self._do("read", cursor.status)
         return found
