@@ -11,7 +11,7 @@ from balsadb.kv.state.session_record import (
     ENTRY_NOTES_MAX,
     HELD_REPLY_BYTES_MAX,
     CommandRecord,
-    Newest,
+    RecentRecords,
     checksum_of,
 )
 
@@ -24,7 +24,7 @@ def entry(*commands: list[bytes]) -> bytes:
     return encode_batch(1, 1, 1, [[*ONCE, *command] for command in commands])
 
 
-def run(newest: Newest, position: int = 0) -> CommandRecord:
+def run(newest: RecentRecords, position: int = 0) -> CommandRecord:
     """Let a command of the newest entry run."""
     note = newest.note(position)
     newest.ran(note)
@@ -32,13 +32,13 @@ def run(newest: Newest, position: int = 0) -> CommandRecord:
 
 
 @pytest.fixture
-def newest() -> Newest:
-    newest = Newest()
+def newest() -> RecentRecords:
+    newest = RecentRecords()
     newest.enter(entry(COMMAND, [b"SET", b"keyvalue", b""]))
     return newest
 
 
-def later(newest: Newest, entries: int, command: list[bytes] = COMMAND) -> None:
+def later(newest: RecentRecords, entries: int, command: list[bytes] = COMMAND) -> None:
     """Let more entries come, each with one command."""
     for _ in range(entries):
         newest.enter(entry(command))
@@ -49,7 +49,7 @@ def test_a_command_has_the_same_checksum_whether_or_not_its_entry_is_still_there
     note, other = run(newest), run(newest, 1)
     assert note.has_source
     assert note.checksum == checksum_of(COMMAND) != other.checksum
-    note.let_go()
+    note.release_payload()
     assert not note.has_source
     assert note.checksum == checksum_of(COMMAND)
 

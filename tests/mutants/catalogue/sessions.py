@@ -29,7 +29,7 @@ SESSIONS = (
         "a session that a checkpoint holds changes under it",
         "C1",
         60,
-        ("kv.state.sessions:Sessions._hear", "session = session.copy()", "pass"),
+        ("kv.state.sessions:Sessions._touch", "session = session.copy()", "pass"),
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(

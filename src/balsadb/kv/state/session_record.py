@@ -93,7 +93,7 @@ class CommandRecord:
         """Tell whether the checksum has not been computed yet."""
         return self._source is not None
 
-    def let_go(self) -> None:
+    def release_payload(self) -> None:
         """Compute the checksum and release the payload."""
         if self._source is not None:
             self._checksum = self.checksum
@@ -105,7 +105,7 @@ def checksum_of(words: object) -> bytes:
     return hashlib.blake2b(_ENCODE(words), digest_size=8).digest()
 
 
-class Newest:
+class RecentRecords:
     """Tracks the command records that still point into the payloads of recent entries."""
 
     def __init__(self) -> None:
@@ -136,7 +136,7 @@ class Newest:
         self._count -= len(notes)
         for note in notes:
             if note.wanted:  # otherwise at most a checkpoint has it, which keeps the payload alive
-                note.let_go()
+                note.release_payload()
 
     def note(self, position: i64) -> CommandRecord:
         """Return a record for the command at a position of the current entry."""
@@ -145,6 +145,6 @@ class Newest:
     def ran(self, note: CommandRecord) -> None:
         """Track a record whose `reply` and `size` are set."""
         if note.size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX:
-            note.let_go()
+            note.release_payload()
         elif note.has_source:
             self._notes.append(note)

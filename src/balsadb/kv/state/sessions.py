@@ -50,7 +50,7 @@ from balsadb.kv.protocol.limits import (
 )
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, decode_reply, encode_reply
 from balsadb.kv.protocol.reply_size import reply_bytes
-from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, Newest, NotKept
+from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, NotKept, RecentRecords
 from balsadb.kv.state.session_types import StoredSession
 from balsadb.util.messagepack import Decoder
 
@@ -66,7 +66,7 @@ _OK_BYTES: Final = reply_bytes(OK)
 """Precomputed, because almost all replies are OK."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""The `era` of a session that this process has not modified."""
+"""The `epoch` of a session that this process has not modified."""
 
 _KEPT_FOR_DEFAULT: Final = 4
 """A quarter of the capacity is reserved for `default`, so that the operator's clients are never locked
@@ -79,7 +79,7 @@ _Revision = tuple[int, int]
 class Session:
     """One session. It is copy-on-write: once a checkpoint holds it, changes go to a copy."""
 
-    __slots__ = ("bytes", "done", "era", "floor", "heard", "heard_ms", "id", "nonce", "owner", "ttl_ms")
+    __slots__ = ("bytes", "done", "epoch", "floor", "heard", "heard_ms", "id", "nonce", "owner", "ttl_ms")
 
     def __init__(self, id: bytes, nonce: bytes, ttl_ms: int, owner: bytes = b"") -> None:
         self.id = id
@@ -97,7 +97,7 @@ class Session:
         """Records of executed commands, by sequence number."""
         self.bytes = 0
         """Total size charged for `done`."""
-        self.era = _NEW
+        self.epoch = _NEW
 
     def copy(self) -> Session:
         """Return a mutable copy."""
@@ -175,12 +175,12 @@ class Sessions:
         """Lower bound of the next session expiry. Activity and new terms only postpone expiry."""
         self.bytes = 0
         """Total size charged for the command records of all sessions."""
-        self.newest = Newest()
+        self.newest = RecentRecords()
         """Creates the command records, and defers their checksums."""
         self._changes: dict[bytes, Session | None] = {}
         self.changed_bytes = 0
         """Approximate size of the changes since the last checkpoint."""
-        self._era = _NEW + 1
+        self._epoch = _NEW + 1
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -232,7 +232,7 @@ class Sessions:
         if session is not None and self._end_ms(session) > self._now_ms:
             if session.owner != self.caller:
                 return SESSION_OF_ANOTHER
-            self._hear(session, revision)
+            self._touch(session, revision)
             return session.id
         if session is not None:
             self._remove(session)  # expired, but not removed yet
@@ -255,7 +255,7 @@ class Sessions:
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
-        self._hear(session, revision)
+        self._touch(session, revision)
         return None
 
     def close(self, id: bytes) -> ErrorReply | None:
@@ -312,7 +312,7 @@ class Sessions:
         session = self._living(id)
         if session is None:
             return None, SESSION_EXPIRED
-        session = self._hear(session, revision)
+        session = self._touch(session, revision)
         if ack > session.floor:
             self._raise_floor(session, ack)
         if sequence < session.floor:
@@ -321,7 +321,7 @@ class Sessions:
             return None, SEQUENCE_BEYOND
         noted = session.done.get(sequence)
         if noted is not None:
-            noted.let_go()  # compute once: a large command may be retried thousands of times
+            noted.release_payload()  # compute once: a large command may be retried thousands of times
             if noted.checksum != note.checksum:
                 return None, SEQUENCE_REUSED
             reply = noted.reply
@@ -346,7 +346,7 @@ class Sessions:
         session.done[sequence] = note
         self.newest.ran(note)
         session.bytes += size
-        self._weigh(session, size)
+        self._charge(session, size)
         self.changed_bytes += size
         return size
 
@@ -358,9 +358,9 @@ class Sessions:
             return None
         return session
 
-    def _hear(self, session: Session, revision: _Revision) -> Session:
+    def _touch(self, session: Session, revision: _Revision) -> Session:
         """Refresh a session, and return it or a copy that may be modified."""
-        if session.era != self._era:
+        if session.epoch != self._epoch:
             session = session.copy()
             self._put(session)
             self._write(session)
@@ -380,10 +380,10 @@ class Sessions:
                     freed += noted.size
                     noted.wanted = False
             session.bytes -= freed
-            self._weigh(session, -freed)
+            self._charge(session, -freed)
         session.floor = floor
 
-    def _weigh(self, session: Session, change: int) -> None:
+    def _charge(self, session: Session, change: int) -> None:
         """Add a change in a session's size to the total and to its user's share."""
         self.bytes += change
         if session.owner:
@@ -396,7 +396,7 @@ class Sessions:
         self._queues.setdefault(session.ttl_ms, OrderedDict())[session.id] = session
 
     def _write(self, session: Session) -> None:
-        session.era = self._era
+        session.epoch = self._epoch
         self._changes[session.id] = session
         self.changed_bytes += len(session.id) + SEQUENCE_BYTES + session.bytes
 
@@ -406,7 +406,7 @@ class Sessions:
         del queue[session.id]
         if not queue:
             del self._queues[session.ttl_ms]
-        self._weigh(session, -session.bytes)
+        self._charge(session, -session.bytes)
         if session.owner:
             share = self._shares[session.owner]
             del share.ids[session.id]
@@ -428,7 +428,7 @@ class Sessions:
         The returned sessions are immutable from now on: a later change makes a copy.
         """
         changes, self._changes, self.changed_bytes = self._changes, {}, 0
-        self._era += 1
+        self._epoch += 1
         return changes
 
     @classmethod
@@ -445,7 +445,7 @@ class Sessions:
         sessions.sort(key=lambda session: session.heard)
         for session in sessions:
             loaded._put(session)
-            loaded._weigh(session, session.bytes)
+            loaded._charge(session, session.bytes)
         loaded._quiet_until_ms = loaded.next_deadline_ms() or _NEVER
         return loaded
 

@@ -85,24 +85,24 @@ def end_of(prefix: bytes) -> bytes:
     return stripped[:-1] + bytes([stripped[-1] + 1])
 
 
-def is_own_name(key: bytes) -> bool:
+def needs_no_escape(key: bytes) -> bool:
     """Tell whether a key needs no escaping. Equal to `key < FIRST_OTHER`, but faster when compiled."""
     return len(key) == 0 or key[0] != 0xFF
 
 
 def quoted(key: bytes) -> bytes:
     """Return the storage key of a user key in generation 0."""
-    return key if is_own_name(key) else _QUOTED + key
+    return key if needs_no_escape(key) else _QUOTED + key
 
 
 def unquoted(name: bytes) -> bytes:
     """Return the user key of a storage key in generation 0."""
-    return name if is_own_name(name) or not name.startswith(_QUOTED) else name[2:]
+    return name if needs_no_escape(name) or not name.startswith(_QUOTED) else name[2:]
 
 
 def key_of(name: bytes) -> bytes:
     """Return the user key of a storage key in any generation."""
-    return unquoted(name) if is_own_name(name) or name < NAMED else name[len(key_prefix(0)) :]
+    return unquoted(name) if needs_no_escape(name) or name < NAMED else name[len(key_prefix(0)) :]
 
 
 def pages_of(generation: int, collection_id: int) -> Range:
@@ -118,7 +118,7 @@ def names_of(generation: int) -> list[Range]:
 
 def generation_of(name: bytes) -> int:
     """Return the generation of a storage key."""
-    return 0 if is_own_name(name) or name < NAMED else int(_GENERATION.unpack_from(name, len(NAMED))[0])
+    return 0 if needs_no_escape(name) or name < NAMED else int(_GENERATION.unpack_from(name, len(NAMED))[0])
 
 
 def collection_id_of(name: bytes) -> int:

@@ -37,7 +37,7 @@ class LazyFree:
         self.groups += groups
         self.keys += keys
 
-    def give_back(self, left: int) -> int:
+    def free(self, left: int) -> int:
         """Free records within a budget of `left`, in units of one string; return the unused budget."""
         while self.groups and left > 0:
             group = self.groups[-1]

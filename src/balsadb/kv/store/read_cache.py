@@ -149,7 +149,7 @@ class ReadCache:
         A step handles about `SLICE_KEYS` records, because evicting a large checkpoint takes milliseconds.
         """
         self._table.refill_spare()
-        left = self._discarded.give_back(SLICE_KEYS)
+        left = self._discarded.free(SLICE_KEYS)
         if self._buffer.pending_clears:
             return bool(self._discarded.groups)
         while left > 0 and (self._draining.cells or self._start_draining()):
