@@ -31,8 +31,8 @@ def start(step: Step, directory: Path, **variables: str) -> subprocess.Popen[str
 
 def run(step: Step, directory: Path, servers: str) -> None:
     """Run a command, which must succeed and print what the page shows."""
-    process = start(step, directory, BALSADB_SERVERS=servers)
-    printed = process.communicate()[0].splitlines()
+    with start(step, directory, BALSADB_SERVERS=servers) as process:
+        printed = process.communicate()[0].splitlines()
     assert process.returncode == 0, step.command
     assert not step.shown or printed == step.shown, step.command
 
@@ -43,7 +43,7 @@ def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_p
     programs = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
     for step, program in zip((produce, work), programs, strict=True):
         # The producer waits for its input to close instead of sleeping, so the kill follows job 1.
-        source = "\n".join(program.lines).replace("time.sleep(0.3)", "__import__('sys').stdin.read()")
+        source = "\n".join(program.lines).replace("time.sleep(1)", "__import__('sys').stdin.read()")
         (tmp_path / step.command.split()[-1]).write_text(source)
 
     with LocalCluster(nodes=3) as cluster:
@@ -53,7 +53,7 @@ def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_p
         with start(produce, tmp_path, BALSADB_SERVERS=servers) as producer:
             assert producer.stdout.readline() == "queued 1\n"
             cluster.kill(cluster.wait_leader())
-            assert producer.communicate()[0].splitlines()[-1] == "queued 100"
+            assert producer.communicate()[0].splitlines()[-1] == "queued 30"
         for step in (work, backup, verify):
             run(step, tmp_path, servers)
 
