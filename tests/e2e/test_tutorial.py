@@ -39,7 +39,7 @@ def run(step: Step, directory: Path, servers: str) -> None:
     assert not step.shown or printed == step.shown, step.command
 
 
-@pytest.mark.timeout(600)  # it starts 16 Python processes, which takes minutes on an overloaded machine
+@pytest.mark.timeout(600)  # it starts 14 Python processes, which takes minutes on an overloaded machine
 def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_path):
     demo, put, get, status, produce, kill, work, backup, verify, restore, serve, *reads = steps(TEXT)
     assert (demo.command, kill.command) == ("balsadb demo", "kill -9 PID")
