@@ -55,6 +55,11 @@ class Glob:
         return self._last.search(key, position) is not None
 
 
+def is_literal(pattern: bytes) -> bool:
+    """Return whether a pattern has no special character, so that it matches only itself."""
+    return not any(special in pattern for special in (_STAR, _ANY, _OPEN, _ESCAPE))
+
+
 def _pieces(pattern: bytes) -> tuple[list[bytes], bytes]:
     """Return the regular expressions of the pieces between stars, and the pattern's literal prefix."""
     pieces: list[bytes] = [b""]

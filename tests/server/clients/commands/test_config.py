@@ -8,6 +8,7 @@ import pytest
 
 from balsadb.kv.protocol.event_classes import parse_classes
 from balsadb.server.clients.commands.config import GLOBS_MAX
+from balsadb.server.clients.context.replies import WORD_BYTES_MAX
 from balsadb.server.clients.context.settings import WITHOUT_EFFECT
 
 _FAILED = "-ERR CONFIG SET failed (possibly related to argument '%s') - %s"
@@ -29,6 +30,15 @@ def test_get_answers_patterns(ask):
 
 def test_an_unknown_parameter_is_left_out(ask):
     assert ask("CONFIG", "GET", "no-such-thing", "a" * 100_000) == {}
+
+
+def test_a_pattern_longer_than_any_name_matches_nothing(ask):
+    longest = "sav" + "*" * (WORD_BYTES_MAX - 3)
+    assert ask("CONFIG", "GET", longest) == {b"save": b""}
+    assert ask("CONFIG", "GET", longest + "*") == {}
+    longest = "pin" + "*" * (WORD_BYTES_MAX - 3)
+    assert ask("COMMAND", "LIST", "FILTERBY", "PATTERN", longest) == [b"ping"]
+    assert ask("COMMAND", "LIST", "FILTERBY", "PATTERN", longest + "*") == []
 
 
 def test_patterns_are_limited_and_names_are_not(ask):

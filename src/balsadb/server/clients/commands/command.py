@@ -7,9 +7,9 @@ from typing import Final
 from balsadb.kv.commands.describe import describe, describe_subcommand
 from balsadb.kv.commands.table import COMMANDS, Command, Subcommand, lookup
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, SetReply, Status
-from balsadb.server.clients.commands.glob import matches
 from balsadb.server.clients.commands.subcommands import Family, full_name
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -122,7 +122,9 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if kind == b"ACLCAT":
         return [command.name.lower() for command in _LISTED if value in command.categories]
     if kind == b"PATTERN":
-        return [command.name.lower() for command in _LISTED if matches(value, command.name.lower())]
+        if len(value) > WORD_BYTES_MAX:
+            return []  # no name is that long, and compiling a pattern takes time
+        return [*filter(Glob(value).matches, [command.name.lower() for command in _LISTED])]
     return SYNTAX_ERROR
 
 

@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes, show_classes
+from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.store.databases import DATABASES
-from balsadb.server.clients.commands.glob import is_literal, matches
 from balsadb.server.clients.commands.subcommands import Family
 from balsadb.server.clients.commands.topology import split_address
 from balsadb.server.clients.commands.view import NodeView
@@ -114,7 +114,7 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         globs += 1
         if globs > GLOBS_MAX:
             return _TOO_MANY
-        wanted.update(name for name in parameters if matches(pattern, name))
+        wanted.update(filter(Glob(pattern).matches, parameters))
     return MapReply([(name, parameters[name]) for name in sorted(parameters) if name in wanted])
 
 

@@ -1,28 +1,12 @@
-"""Glob patterns as Redis has them (`*`, `?`, `[a-z]`, `[^x]`, `\\`), matched within a known bound.
-
-No regular expression is built from what a client sends. A later `*` never gives back to an earlier one, so
-the work is at most len(pattern) * len(text) steps, where recursion would be exponential.
-"""
+"""A glob matcher that compares one byte at a time, as a reference for `kv.protocol.glob`."""
 
 from __future__ import annotations
-
-from typing import Final
-
-PATTERN_BYTES_MAX: Final = 64
-"""Longer patterns match nothing: the names they are held against are shorter."""
 
 _STAR, _ANY, _OPEN, _CLOSE, _ESCAPE, _NOT, _RANGE = b"*?[]\\^-"
 
 
-def is_literal(pattern: bytes) -> bool:
-    """Tell whether a pattern has no special character, so that it matches just itself."""
-    return not any(special in pattern for special in (b"*", b"?", b"[", b"\\"))
-
-
 def matches(pattern: bytes, text: bytes) -> bool:
     """Tell whether the whole of `text` matches `pattern`. Case matters."""
-    if len(pattern) > PATTERN_BYTES_MAX:
-        return False
     at, position = 0, 0
     star, retry = -1, 0  # the latest star, and where in the text to go on if what follows it fails
     while position < len(text):
