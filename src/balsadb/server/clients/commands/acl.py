@@ -11,7 +11,7 @@ from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.server.clients.commands.subcommands import Family, fits
+from balsadb.server.clients.commands.subcommands import Container, fits
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
@@ -67,7 +67,7 @@ def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return unknown_command(argv)  # unreachable: the dispatcher sends these to the replica
 
 
-ACL: Final = Family(
+ACL: Final = Container(
     b"ACL",
     {
         b"CAT": _cat,

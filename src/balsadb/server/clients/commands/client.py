@@ -10,7 +10,7 @@ from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Verbatim
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.tracking import caching, get_redirection, tracking, tracking_info
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Mode
@@ -261,7 +261,7 @@ def _unblock(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 _UNBLOCKED: Final = ErrorReply(b"UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
-CLIENT: Final = Family(
+CLIENT: Final = Container(
     b"CLIENT",
     {
         b"CACHING": caching,

@@ -12,7 +12,7 @@ from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
 from balsadb.raft.types import NO_NODE
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -160,7 +160,7 @@ def _unknown_node(name: bytes) -> ErrorReply:
     return ErrorReply(b"ERR Unknown node %b" % shown(name))
 
 
-CLUSTER: Final = Family(
+CLUSTER: Final = Container(
     b"CLUSTER",
     {
         b"COUNT-FAILURE-REPORTS": _count_failure_reports,

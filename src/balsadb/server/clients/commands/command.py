@@ -10,7 +10,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, SetReply, Status
-from balsadb.server.clients.commands.subcommands import Family, full_name
+from balsadb.server.clients.commands.subcommands import Container, full_name
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import WORD_BYTES_MAX, word
@@ -27,7 +27,7 @@ _NO_KEYS: Final = ErrorReply(b"ERR The command has no key arguments")
 _WRONG_COUNT: Final = ErrorReply(b"ERR Invalid number of arguments specified for command")
 
 
-class CommandFamily(Family):
+class _CommandContainer(Container):
     """COMMAND, unlike other containers, also works without a subcommand: it lists all commands."""
 
     def run(self, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -160,7 +160,7 @@ def _keys(argv: list[bytes]) -> tuple[Command, list[bytes]] | ErrorReply:
     return command, [argv[place] for place in key_places(command.specs, argv)]
 
 
-COMMAND: Final = CommandFamily(
+COMMAND: Final = _CommandContainer(
     b"COMMAND",
     {
         b"COUNT": _count,

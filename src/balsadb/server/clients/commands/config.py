@@ -15,7 +15,7 @@ from balsadb.kv.protocol.event_classes import parse_classes, show_classes
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.store.databases import DATABASES
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -177,7 +177,7 @@ def _reset_statistics(client: ClientState, view: NodeView, argv: list[bytes]) ->
     return OK
 
 
-CONFIG: Final = Family(
+CONFIG: Final = Container(
     b"CONFIG",
     {
         b"GET": _get,

@@ -6,7 +6,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import MapReply, Reply, Verbatim
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -47,4 +47,4 @@ def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return SYNTAX_ERROR  # unreachable: the state machine answers MEMORY USAGE
 
 
-MEMORY: Final = Family(b"MEMORY", {b"DOCTOR": _doctor, b"STATS": _stats, b"USAGE": _elsewhere})
+MEMORY: Final = Container(b"MEMORY", {b"DOCTOR": _doctor, b"STATS": _stats, b"USAGE": _elsewhere})

@@ -8,7 +8,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.reply import MultiReply, Reply
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import Kind
@@ -46,7 +46,7 @@ def _patterns(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return view.registry.subscriptions.patterns
 
 
-PUBSUB: Final = Family(
+PUBSUB: Final = Container(
     b"PUBSUB",
     {
         b"CHANNELS": partial(_channels, Kind.CHANNEL),

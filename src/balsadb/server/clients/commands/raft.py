@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -50,7 +50,7 @@ def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 
-RAFT: Final = Family(
+RAFT: Final = Container(
     b"RAFT",
     {
         b"ADD": _elsewhere,

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.errors import NOT_AN_INTEGER
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
-from balsadb.server.clients.commands.subcommands import Family, Handler
+from balsadb.server.clients.commands.subcommands import Container, Handler
 from balsadb.server.clients.commands.topology import Site, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -150,7 +150,7 @@ def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return redis_id(status, status.id)
 
 
-SENTINEL: Final = Family(
+SENTINEL: Final = Container(
     b"SENTINEL",
     {
         b"CKQUORUM": _named(_check_quorum),

@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Verbatim
-from balsadb.server.clients.commands.subcommands import Family
+from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.redaction import REDACTED
@@ -50,7 +50,7 @@ def _forget(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return OK
 
 
-SLOWLOG: Final = Family(b"SLOWLOG", {b"GET": _get, b"LEN": _length, b"RESET": _forget})
+SLOWLOG: Final = Container(b"SLOWLOG", {b"GET": _get, b"LEN": _length, b"RESET": _forget})
 
 
 def _latest(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -87,7 +87,7 @@ def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return Verbatim("".join(f"{line}\n" for line in lines).encode())
 
 
-LATENCY: Final = Family(
+LATENCY: Final = Container(
     b"LATENCY",
     {
         b"DOCTOR": _doctor,

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
+from balsadb.kv.commands.subcommands import help_of
 from balsadb.kv.commands.table import COMMANDS, Subcommand
 from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
@@ -20,7 +21,7 @@ Handler: TypeAlias = Callable[[ClientState, NodeView, list[bytes]], Reply]
 """Answers one command. Never raises, whatever the arguments; may change the client's state."""
 
 
-class Family:
+class Container:
     """A command that only groups its subcommands."""
 
     def __init__(self, name: bytes, handlers: Mapping[bytes, Handler]) -> None:
@@ -47,15 +48,12 @@ class Family:
         return handler(client, view, argv)
 
     def _help(self, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-        lines = [b"%b <subcommand> [<arg> [value] [opt] ...]. Subcommands are:" % self.name]
-        for subcommand, _ in self._subcommands.values():
-            lines += [subcommand.name, b"    %b." % subcommand.summary]
-        return [Status(line) for line in lines]
+        return help_of(argv, COMMANDS[self.name].subcommands)
 
 
-def full_name(family: bytes, subcommand: Subcommand) -> bytes:
+def full_name(container: bytes, subcommand: Subcommand) -> bytes:
     """Return the name under which Redis lists a subcommand, such as `client|id`."""
-    return b"%b|%b" % (family.lower(), subcommand.name.lower())
+    return b"%b|%b" % (container.lower(), subcommand.name.lower())
 
 
 def fits(arity: int, count: int) -> bool:
