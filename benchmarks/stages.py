@@ -41,6 +41,8 @@ STAGES = (
 _TABLE = {
     "resp/parser.py": PARSE,
     "resp/inline.py": PARSE,
+    "server/clients/net/client_input.py": DISPATCH,
+    "server/clients/net/flow_control.py": DISPATCH,
     "server/clients/net/connection.py": DISPATCH,
     "server/clients/net/connection.py:flush": ENCODE,
     "server/clients/net/reply_queue.py": ENCODE,

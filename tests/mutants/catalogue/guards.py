@@ -314,7 +314,7 @@ BEFORE_A_LOG_IN = (
         "server/clients/test_preauth_connection.py::test_after_a_reset_the_limits_are_those_of_a_stranger",
         (
             "server.clients.net.connection:ClientConnection._return_to_preauth",
-            "transport, eof = self.transport, self._eof",
+            "transport, eof = self.transport, self._input.eof",
             "return",
         ),
     ),

@@ -87,7 +87,7 @@ def test_what_does_not_go_through_the_state_machine_is_refused_here(command):
     client.users.change(b"reader", [b"-@admin"], b"salt", 8)
     (group,) = client.groups(command)
     assert group.literals[0][1].startswith(b"-NOPERM")
-    assert group.change is None
+    assert group.special is None
 
 
 @pytest.mark.parametrize("end", ["off", "deleted", "made again"])
@@ -154,6 +154,6 @@ def test_a_lock_lets_nothing_through(command):
 @pytest.mark.parametrize("command", [b"AUTH x", b"AUTH a x", b"HELLO 3 AUTH a x"])
 def test_a_lock_takes_one_command_and_what_it_asks_for(command):
     group, rest = Client(b"").groups(command, b"QUIT")
-    assert group.login is not None
-    assert group.login.password == b"x"
+    assert group.special is not None
+    assert group.special.password == b"x"
     assert rest.closing

@@ -12,12 +12,8 @@ from balsadb.resp.decode import encode_command
 from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.net import connection, memory_limit, scheduler, timeouts
-from balsadb.server.clients.net.connection import (
-    DEFERRED_SLICE_BYTES,
-    INPUT_SLICE_BYTES,
-    STUCK_MS_MAX,
-    UNSENT_BYTES_HIGH,
-)
+from balsadb.server.clients.net.connection import DEFERRED_SLICE_BYTES, INPUT_SLICE_BYTES
+from balsadb.server.clients.net.flow_control import FULL_MS_MAX, STUCK_MS_MAX, UNSENT_BYTES_HIGH
 from balsadb.server.clients.net.scheduler import TURN_COMMANDS_MAX, TURN_RESUMES_MAX
 from balsadb.server.telemetry import event_log
 from server.client_rig import Rig
@@ -514,7 +510,7 @@ def test_a_client_may_write_a_whole_pipeline_before_it_reads(commands, replies):
         turns += 1
         assert turns < 10_000
     assert pipeline.transport.sent == replies
-    assert most <= connection.PIPELINE_BYTES_MAX + MIB
+    assert most <= memory_limit.PIPELINE_BYTES_MAX + MIB
 
 
 @pytest.mark.slow
@@ -541,8 +537,8 @@ def test_a_pipeline_without_an_end_has_one(told):
         answer_all(rig, VALUE)
     assert not pipeline.transport.reading
     assert not pipeline.written
-    assert rig.registry.buffers.total_bytes <= connection.PIPELINE_BYTES_MAX + MIB
-    rig.pass_time(connection.FULL_MS_MAX + 1)
+    assert rig.registry.buffers.total_bytes <= memory_limit.PIPELINE_BYTES_MAX + MIB
+    rig.pass_time(FULL_MS_MAX + 1)
     assert pipeline.transport.closed
     assert "it wrote commands and read no replies" in told[0]
 

@@ -8,7 +8,7 @@ import pytest
 import uvloop
 
 from balsadb.client.tls import client_context
-from balsadb.server.clients.net import connection
+from balsadb.server.clients.net import flow_control
 from certificates import client_tls
 from server.lone_node import lone_node
 
@@ -27,7 +27,7 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
     make_loop, certificates, tmp_path, monkeypatch
 ):
     """asyncio never ends such a connection: it waits for a reader, and closing is no reading."""
-    monkeypatch.setattr(connection, "STUCK_MS_MAX", 100)
+    monkeypatch.setattr(flow_control, "STUCK_MS_MAX", 100)
     names = {"tls_cert": "server.pem", "tls_key": "server.key", "tls_ca": "ca.pem"}
     files = {setting: str(certificates / name) for setting, name in names.items()}
 
@@ -41,7 +41,7 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
             [client] = clients.values()
             node._driver.on_turn_end = lambda: None  # nothing is answered for now
             writer.write(b"SET a 1\r\nQUIT\r\n")
-            await until(lambda: client._closing)
+            await until(lambda: client._flow.closing)
             writer.transport.abort()
             for _ in range(50):
                 await asyncio.sleep(0)  # the loop hears of it

@@ -11,7 +11,8 @@ from balsadb.replica.request import RequestKind
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.net import memory_limit, scheduler
-from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH, UNANSWERED_BYTES_MAX
+from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
+from balsadb.server.clients.net.flow_control import UNANSWERED_BYTES_MAX
 from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH
 from server.client_rig import Rig
 
@@ -198,7 +199,7 @@ def test_a_closed_client_keeps_no_buffer_until_the_next_collection_of_garbage(se
     connection, _ = server.connect()
     connection.data_received(VALUE[:150_000])
     connection.connection_lost(None)
-    assert connection._parser.buffered_bytes == 0
+    assert connection._input.parser.buffered_bytes == 0
 
 
 @pytest.mark.slow

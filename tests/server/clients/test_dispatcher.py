@@ -374,12 +374,12 @@ def test_what_the_whole_cluster_decides_has_a_piece_of_its_own(dispatcher, text)
     request = group.request(ConnectionOrder(), readonly=False)
     assert (request.kind, request.commands, request.answers) == (RequestKind.CHANGE, [argv(text)], 1)
     before = dispatch(dispatcher, "GET a", "NOSUCH", text)
-    assert (before.taken, before.change) == (2, None)
+    assert (before.taken, before.special) == (2, None)
 
 
 def test_the_members_are_not_changed_inside_a_transaction(dispatcher):
     group = dispatch(dispatcher, "MULTI", "RAFT REMOVE 3")
-    assert group.change is None
+    assert group.special is None
     assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
 
 

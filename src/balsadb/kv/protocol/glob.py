@@ -1,4 +1,4 @@
-"""Glob patterns of SCAN and KEYS, as Redis has them: `*`, `?`, `[a-z]`, `[^x]`, `\\`.
+"""Glob patterns, as Redis has them: `*`, `?`, `[a-z]`, `[^x]`, `\\`.
 
 A pattern is split at its stars into fixed-length pieces, which are matched left to right without
 backtracking. So matching takes at most len(pattern) * len(key) steps instead of exponential time.

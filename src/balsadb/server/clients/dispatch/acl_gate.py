@@ -13,8 +13,7 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.resp.encode import encode_reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.commands.connection import read_login
@@ -106,7 +105,7 @@ class AuthGate:
             case b"AUTH" | b"HELLO":
                 asked = read_login(argv)
                 if isinstance(asked, Login):
-                    group.login = asked
+                    group.special = asked
                 else:
                     self._say(group, _HELLO_WITHOUT if asked is None else asked)
             case b"QUIT":
@@ -114,7 +113,7 @@ class AuthGate:
                 group.closing = True
             case b"RESET":
                 state.reset()
-                group.literals.append((0, b"+RESET\r\n"))
+                self._say(group, Status(b"RESET"))
             case _:
                 self._say(group, NOT_LOGGED_IN)
         return group
@@ -122,4 +121,4 @@ class AuthGate:
     def _say(self, group: CommandGroup, reply: Reply) -> None:
         if isinstance(reply, ErrorReply):
             self._counts.refused(lookup(self._state.last_command), reply)
-        group.literals.append((0, encode_reply(reply, self._state.resp3)))
+        group.local_replies().add(0, reply, self._state.resp3)

@@ -28,85 +28,151 @@ LOCAL_NS_MAX: Final = 2_000_000
 Without this limit 250 KB of input could cause many seconds of work (bad input 16)."""
 
 
+class ReadTransaction:
+    """A read-only MULTI/EXEC. It needs no log entry unless something else in its group needs the replica."""
+
+    __slots__ = ("commands",)
+
+    def __init__(self, commands: list[list[bytes]]) -> None:
+        self.commands = commands
+
+
+class ClusterCommand:
+    """A membership change, leadership transfer or WAIT, which the state machine does not run."""
+
+    __slots__ = ("argv",)
+
+    def __init__(self, argv: list[bytes]) -> None:
+        self.argv = argv
+
+
+class UserChange:
+    """An ACL SETUSER or DELUSER, whose passwords must be hashed before it goes to the replica."""
+
+    __slots__ = ("argv",)
+
+    def __init__(self, argv: list[bytes]) -> None:
+        self.argv = argv
+
+
+class LocalReplies:
+    """The replies of a group that the node makes without the replica."""
+
+    __slots__ = ("_encoded_error", "_until_ns", "error", "literals")
+
+    def __init__(self) -> None:
+        self.literals: list[tuple[int, bytes]] = []
+        """(number of replica replies before it, encoded reply)."""
+        self.error: ErrorReply | None = None
+        """The latest error reply."""
+        self._encoded_error = b""
+        """The encoding of `error`, cached because a flood of bad commands repeats the same error."""
+        self._until_ns = 0
+        """Deadline for making local replies; 0 until `out_of_time` is first called."""
+
+    def add(self, position: int, reply: Reply, resp3: bool) -> None:
+        """Encode a reply that follows `position` replies of the replica."""
+        if type(reply) is not ErrorReply:
+            self.literals.append((position, encode_reply(reply, resp3)))
+            return
+        if reply is not self.error:
+            self.error, self._encoded_error = reply, encode_reply(reply, resp3)
+        self.literals.append((position, self._encoded_error))
+
+    def out_of_time(self) -> bool:
+        """Return whether `LOCAL_NS_MAX` has passed since the first call."""
+        now = monotonic_ns()
+        if not self._until_ns:
+            self._until_ns = now + LOCAL_NS_MAX
+            return False
+        return now >= self._until_ns
+
+
 class CommandGroup:
-    """The commands of one chunk of input, split into writes, reads and locally made replies."""
+    """Consecutive commands of one client that become at most one request.
+
+    One is made for every chunk of input, so it holds directly only what a plain GET or SET needs. Everything
+    else is in `local` and `special`, which are usually None.
+    """
 
     __slots__ = (
         "answers",
         "asker",
-        "block",
-        "change",
         "closing",
         "costly",
         "database",
         "ended",
-        "literals",
-        "login",
+        "local",
         "readonly",
         "reads",
-        "refusal",
-        "refusal_encoded",
         "resp3",
         "scripts",
         "silent",
         "size",
+        "special",
         "taken",
         "then",
         "tracker",
-        "until_ns",
-        "users",
         "waits",
         "writes",
     )
 
     def __init__(self, state: ClientState) -> None:
+        # The content.
         self.writes: list[list[bytes]] = []
         """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
         """(number of `writes` before it, command)."""
-        self.literals: list[tuple[int, bytes]] = []
-        """Locally made replies: (number of replica replies before it, encoded reply)."""
-        self.refusal: ErrorReply | None = None
-        self.refusal_encoded = b""
-        """The latest error reply and its encoding, cached because a flood of bad commands repeats it."""
-        self.block: list[list[bytes]] | None = None
-        """The commands of a read-only transaction, if nothing else in the group needs the replica."""
-        self.change: list[bytes] | None = None
-        """A membership change, leadership transfer or WAIT; such a command is alone in its group."""
-        self.login: Login | None = None
-        """A password to check, which is slow; such a command is alone in its group."""
-        self.users: list[bytes] | None = None
-        """An ACL change whose passwords must be hashed first; such a command is alone in its group."""
+        self.special: ReadTransaction | ClusterCommand | UserChange | Login | None = None
+        """Takes the place of `writes` and `reads`. All but a `ReadTransaction` are alone in their group."""
+        self.local: LocalReplies | None = None
+        """The replies that need no replica; None until the first local command."""
+
+        # What the replica is told about the content.
+        self.answers = 0
+        """Number of replies that the replica has to give."""
+        self.size = 0
+        """Bytes of all arguments."""
         self.asker: tuple[bytes, int, int] | None = None
         """The caller's user name, creation index and database; None for `default` in database 0 (rule S7)."""
         self.costly = False
         """True when the last command scans many keys; the group ends with it."""
         self.scripts = False
         """True when there may be scripts among the commands."""
-        self.answers = 0
-        """Number of replies that the replica has to give."""
-        self.size = 0
-        """Bytes of all arguments."""
-        self.closing = False
-        """True when the connection is to be closed; later commands are ignored."""
-        self.tracker: TrackingState | None = None
-        """The client's tracking state, if the keys that the group reads are to be tracked."""
+        self.waits = False
+        """True for a blocking command, which is alone in its group."""
+
+        # The connection's settings as they apply to the commands that the replica answers.
         self.readonly = state.readonly
         self.resp3 = state.resp3
         self.database = state.database
-        """The connection's settings as they apply to the commands that the replica answers."""
         self.silent = False
         """True when CLIENT REPLY suppresses the group's replies."""
-        self.then: Callable[[Reply], Reply] | None = None
-        """Turns the group's last reply into the one that the client gets. Later commands wait for it."""
-        self.waits = False
-        """True for a blocking command, which is alone in its group."""
-        self.ended = False
-        """True when the commands that follow belong to another group."""
+        self.tracker: TrackingState | None = None
+        """The client's tracking state, if the keys that the group reads are to be tracked."""
+
+        # Where the group ends, and what follows it.
         self.taken = 0
         """Number of commands consumed from the input."""
-        self.until_ns = 0
-        """Deadline for locally answered commands; 0 before the first one."""
+        self.ended = False
+        """True when the commands that follow belong to another group."""
+        self.then: Callable[[Reply], Reply] | None = None
+        """Turns the group's last reply into the one that the client gets. Later commands wait for it."""
+        self.closing = False
+        """True when the connection is to be closed; later commands are ignored."""
+
+    @property
+    def literals(self) -> list[tuple[int, bytes]]:
+        """The encoded local replies, as in `LocalReplies.literals`."""
+        return [] if self.local is None else self.local.literals
+
+    def local_replies(self) -> LocalReplies:
+        """Return `local`, creating it on first use."""
+        local = self.local
+        if local is None:
+            local = LocalReplies()
+            self.local = local
+        return local
 
     def take(self, command: Command, argv: list[bytes]) -> None:
         """Add a command that the replica answers."""
@@ -126,18 +192,23 @@ class CommandGroup:
             size += len(argument)
         self.size = size
 
+    def add_read(self, argv: list[bytes]) -> None:
+        """Add an internal read that stands in for the client's latest command."""
+        self.reads.append((len(self.writes), argv))
+        self.answers += 1
+
+    def add_write(self, argv: list[bytes]) -> None:
+        """Add an internal write that stands in for the client's latest command."""
+        self.writes.append(argv)
+        self.answers += 1
+
     def say(self, state: ClientState, counts: CommandCounts, reply: Reply) -> None:
         """Add a locally made reply to the latest command."""
         if type(reply) is ErrorReply:
             counts.refused(lookup(state.last_command), reply)
         if self.silent and type(reply) is not MultiReply:  # SUBSCRIBE's confirmations are never suppressed
             return
-        if type(reply) is not ErrorReply:
-            self.literals.append((self.answers, encode_reply(reply, state.resp3)))
-            return
-        if reply is not self.refusal:
-            self.refusal, self.refusal_encoded = reply, encode_reply(reply, state.resp3)
-        self.literals.append((self.answers, self.refusal_encoded))
+        self.local_replies().add(self.answers, reply, state.resp3)
 
     def stands_alone(self) -> bool:
         """End the group. If the latest command is not its only one, put that back and return False."""
@@ -149,46 +220,51 @@ class CommandGroup:
 
     def count_time(self) -> None:
         """End the group if its local commands have used up their time; the first call starts the clock."""
-        now = monotonic_ns()
-        if not self.until_ns:
-            self.until_ns = now + LOCAL_NS_MAX
-        elif now >= self.until_ns:
+        if self.local_replies().out_of_time():
             self.ended = True
 
-    def log_block(self) -> None:
+    def log_transaction(self) -> None:
         """Send a read-only transaction through the log after all, because other commands share its group."""
-        assert self.block is not None
-        header = [b"EXEC", b"%d" % len(self.block)]
-        block = [header, *self.block]
+        transaction = self.special
+        assert isinstance(transaction, ReadTransaction)
+        header = [b"EXEC", b"%d" % len(transaction.commands)]
+        block = [header, *transaction.commands]
         # The transaction is the group's first command that needs the replica, so all others follow it.
         self.writes[:0] = block
         self.reads = [(position + len(block), argv) for position, argv in self.reads]
-        self.block = None
+        self.special = None
 
     def sign(self, user: bytes, born: int) -> None:
         """Tag the commands for the replica with their user and database."""
         self.asker = user, born, self.database
         sign = [RUN_AS, user, b"%d" % born, b"%d" % self.database]
         self.reads = [(position, sign + argv) for position, argv in self.reads]
-        if self.block is not None:
-            self.block = [sign + argv for argv in self.block]
+        special = self.special
+        if special is not None and isinstance(special, ReadTransaction):
+            special.commands = [sign + argv for argv in special.commands]
 
     def request(self, order: ConnectionOrder, readonly: bool) -> Request:
         """Make the request for the replica. Only called with `answers` > 0."""
-        if self.change is not None:
-            kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE
-            request = Request(order, kind, [self.change], (), 1, self.size)
-            request.waits = self.waits
-            return request
+        if self.special is not None:
+            return self._special_request(order, readonly)
         if self.writes:
             request = Request(order, RequestKind.WRITE, self.writes, self.reads, self.answers, self.size)
             request.asker, request.waits, request.scripts = self.asker, self.waits, self.scripts
             return request
         kind = RequestKind.STALE_READ if readonly else _ASK
-        if self.block is not None:
-            return Request(order, kind, self.block, (), 1, self.size, transaction=True)
         request = Request(order, kind, [argv for _, argv in self.reads], (), self.answers, self.size)
         request.costly, request.waits, request.scripts = self.costly, self.waits, self.scripts
+        return request
+
+    def _special_request(self, order: ConnectionOrder, readonly: bool) -> Request:
+        special = self.special
+        if isinstance(special, ReadTransaction):
+            kind = RequestKind.STALE_READ if readonly else _ASK
+            return Request(order, kind, special.commands, (), 1, self.size, transaction=True)
+        assert isinstance(special, ClusterCommand)  # the connection makes the requests of the other two
+        kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE
+        request = Request(order, kind, [special.argv], (), 1, self.size)
+        request.waits = self.waits
         return request
 
 

@@ -31,7 +31,7 @@ from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies, TrackingState
 from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.context.replies import unknown_command, word
-from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.clients.dispatch.command_group import ClusterCommand, CommandGroup, UserChange
 from balsadb.server.clients.dispatch.transaction import Transactions
 from balsadb.server.telemetry.counters import UNKNOWN_COMMAND, CommandCounts
 
@@ -152,8 +152,8 @@ class Dispatcher:
                 break
         # `CommandCounts.add`, inlined because this runs for every chunk of input.
         self._counts.received[UNKNOWN_COMMAND if running is None else running.name] += group.taken - counted
-        if group.block is not None and group.answers > 1:
-            group.log_block()
+        if group.special is not None and group.answers > 1:
+            group.log_transaction()
         if born or group.database:
             group.sign(user, born)
         return group
@@ -205,20 +205,23 @@ class Dispatcher:
         """Add a command that waits for the whole cluster. With `waits` it is a blocking command."""
         if group.stands_alone():
             group.waits, group.then = waits, _unchanged if waits else None
-            group.change = argv
+            group.special = ClusterCommand(argv)
             group.answers = 1
             group.size = sum(map(len, argv))
 
     def _take_passwords(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """Add an AUTH, HELLO or ACL. If it has to check or hash a password, later commands wait."""
-        if command.name == b"ACL":
-            login, users = None, argv if word(argv[1]) in acl.CHANGES and not acl.refuse_arity(argv) else None
-        else:
-            login, users = read_login(argv), None
-        if not isinstance(login, Login) and users is None:
+        special: Login | UserChange | None = None
+        if command.name != b"ACL":
+            login = read_login(argv)
+            if isinstance(login, Login):
+                special = login
+        elif word(argv[1]) in acl.CHANGES and not acl.refuse_arity(argv):
+            special = UserChange(argv)
+        if special is None:
             self._local(group, command, argv)
         elif group.stands_alone():
-            group.login, group.users = login if isinstance(login, Login) else None, users
+            group.special = special
 
     def _local(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """Handle a command that needs the node's or the connection's own state."""
@@ -239,24 +242,21 @@ class Dispatcher:
         if command.name == b"RAFT" and len(argv) <= 3 and argv[1].upper() == b"DIGEST":
             # The digest is the one admin command that goes through the log (rule S8).
             if len(argv) == 2:
-                group.writes.append([b"RAFT.DIGEST"])
+                group.add_write([b"RAFT.DIGEST"])
             else:
-                group.reads.append((len(group.writes), [b"RAFT.DIGESTAT", argv[2]]))
-            group.answers += 1
+                group.add_read([b"RAFT.DIGESTAT", argv[2]])
         elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
             asked = [b"ACL." + word(argv[1]), *argv[2:]]
             if self._open and asked in _ABOUT_DEFAULT:
                 asked.append(b"nopass")  # the password of `default` is node configuration, not replicated
-            group.reads.append((len(group.writes), asked))
-            group.answers += 1
+            group.add_read(asked)
         elif command.name == b"CONFIG" and (events := events_of(argv)) is not None:
             reply = run(self._state, self._view, argv)
             if reply is not OK:
                 group.say(self._state, self._counts, reply)
                 return
             kept = b"d" if self._view.events & FOLLOWED else b""  # for clients that follow changes
-            group.writes.append([b"CONFIG.EVENTS", events + kept])
-            group.answers += 1
+            group.add_write([b"CONFIG.EVENTS", events + kept])
             group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
             group.take(command, argv)  # only the state machine knows whether the key exists
@@ -264,12 +264,10 @@ class Dispatcher:
             group.ended = True
         elif command.name == b"RANDOMKEY":
             # The random seed comes from here because the state machine must be deterministic (rule S4).
-            group.reads.append((len(group.writes), [b"RAFT.RANDOMKEY", urandom(8)]))
-            group.answers += 1
+            group.add_read([b"RAFT.RANDOMKEY", urandom(8)])
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
             # A leader that has just died must not be reported: this read waits until a quorum confirms it.
-            group.reads.append((len(group.writes), [b"DBSIZE"]))
-            group.answers += 1
+            group.add_read([b"DBSIZE"])
             group.then, group.ended = partial(self._run_after_read, argv), True
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)

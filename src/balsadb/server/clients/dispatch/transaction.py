@@ -18,7 +18,7 @@ from balsadb.server.clients.commands.config import events_of
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
-from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.clients.dispatch.command_group import CommandGroup, ReadTransaction
 from balsadb.server.telemetry.counters import CommandCounts
 
 # Cached here: looking up an enum member costs as much as counting a command.
@@ -227,7 +227,7 @@ class Transactions:
             group.say(self._state, self._counts, transaction.complete([]))
         else:
             if not transaction.writes and not group.answers and not conditions:
-                group.block = transaction.commands
+                group.special = ReadTransaction(transaction.commands)
             else:
                 group.writes.append([EXEC, b"%d" % len(transaction.commands), *conditions])
                 group.writes += transaction.commands
@@ -260,8 +260,7 @@ class Transactions:
             self._changed = True  # a client that ignores errors must not lose an update
             group.say(self._state, self._counts, _TOO_MANY_WATCHED)
             return
-        group.reads.append((len(group.writes), [b"RAFT.VERSIONS", *keys]))
-        group.answers += 1
+        group.add_read([b"RAFT.VERSIONS", *keys])
         group.size += sum(map(len, keys))
         group.then = partial(self._take_versions, keys)
         group.ended = True

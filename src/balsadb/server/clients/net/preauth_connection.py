@@ -186,8 +186,8 @@ class LoginConnection(asyncio.BufferedProtocol):
             self._write(literal)
         if group.closing:
             self._end()
-        elif group.login is not None:
-            self._check(group.login)
+        elif isinstance(group.special, Login):
+            self._check(group.special)
 
     def _refuse_input(self) -> None:
         error = self._parser.error

@@ -21,7 +21,7 @@ OUTPUT_BYTES_HIGH: Final = 128 * 1024
 class ReplyQueue:
     """Encoded replies, and requests that are answered or still in flight."""
 
-    __slots__ = ("_counts", "_cursor", "awaited", "items", "unanswered")
+    __slots__ = ("_counts", "_cursor", "awaited", "items", "taken_bytes", "unanswered")
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
@@ -31,9 +31,30 @@ class ReplyQueue:
         """How many replies of the first request are already encoded."""
         self.unanswered = 0
         """Commands in flight: replies from the replica that are not encoded yet."""
+        self.taken_bytes = 0
+        """Total size of all replies that `take` has returned."""
         self.awaited: tuple[Request, Callable[[Reply], Reply] | None] | None = None
         """The request that later commands must wait for, such as a WATCH or a login, and an optional function
         that turns its last reply into the one that the client gets."""
+
+    @property
+    def blocking(self) -> bool:
+        """Whether the command in flight is a blocking command."""
+        return self.awaited is not None and self.awaited[0].waits
+
+    def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
+        """Queue a group's local replies that precede all of its replica replies; return the others."""
+        first = 0
+        while first < len(literals) and not literals[first][0]:
+            self.items.append(literals[first][1])
+            first += 1
+        return literals[first:]
+
+    def wait_for(self, request: Request) -> None:
+        """Queue a request with one reply, which all later commands have to wait for."""
+        self.awaited = request, None
+        self.items.append(request)
+        self.unanswered += 1
 
     def push(self, data: bytes) -> None:
         """Add a push message. It overtakes a command that is blocked.
@@ -75,6 +96,7 @@ class ReplyQueue:
             items.clear()
         else:
             del items[:taken]
+        self.taken_bytes += size
         return size
 
     def _encode(self, request: Request, parts: list[bytes]) -> int:

@@ -1,0 +1,200 @@
+"""Flow control of one client connection: when to read, parse and encode, and when to give up on the client.
+
+Three conditions are independent of each other:
+
+    reading paused   the node has enough of this client's work, and leaves further input in the kernel
+    write-blocked    the client is not reading its replies, so the transport's write buffer is full
+    closing          no more commands are accepted, and the connection closes after its last reply
+
+A write-blocked client is still read, within the memory limit, because it may have to finish writing its
+pipeline before it starts to read. The decisions here concern clients only, never peers (rule B1).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.replica.request import ConnectionOrder
+from balsadb.server.auth.passwords import NO_USER
+from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.client_input import ClientInput
+from balsadb.server.clients.net.memory_limit import PIPELINE_BYTES_MAX
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.clients.net.reply_queue import ReplyQueue
+
+UNANSWERED_COMMANDS_MAX: Final = 2_048
+"""With more commands in flight a connection is not read until half of them are answered. They are answered
+together, and the size of their replies is not known in advance."""
+UNANSWERED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""With more bytes of commands in flight a connection is not read until half of them are answered."""
+UNSENT_BYTES_HIGH: Final = 64 * 1024
+"""High-water mark of the transport's write buffer. Above it a client is write-blocked: no more replies are
+encoded for it, and its buffers count against the memory limit. Small, because there may be thousands of such
+clients."""
+INPUT_AHEAD_BYTES: Final = 1024 * 1024
+"""Many clients write a whole pipeline before they read. So a write-blocked client is still read, but its
+commands are deferred, as they usually take less memory than their replies. With more deferred input than
+this, some of them are run."""
+COMMANDS_AHEAD_MAX: Final = 256
+"""Commands of a write-blocked client that are run at a time."""
+REPLIES_AHEAD_BYTES: Final = 8 * 1024 * 1024
+"""Bytes of replies encoded for a write-blocked client that keeps sending: enough for 1.5 million SETs."""
+FULL_MS_MAX: Final = 5_000
+"""A client that holds `PIPELINE_BYTES_MAX` and reads nothing is closed after this time."""
+STUCK_MS_MAX: Final = 30_000
+"""A client that leaves a command incomplete, or reads no reply, is closed after this time."""
+WAITING_INPUT_BYTES: Final = 64 * 1024
+"""Bytes that are still read from a client in a blocking command; otherwise a disconnect goes unnoticed."""
+
+
+class WriteStall:
+    """The state that exists only while a client is write-blocked."""
+
+    __slots__ = ("accepted_bytes", "queued_bytes")
+
+    def __init__(self, accepted_bytes: int) -> None:
+        self.accepted_bytes = accepted_bytes
+        """Reply bytes that the kernel had accepted at the last check; they grow if the client reads."""
+        self.queued_bytes = 0
+        """Memory of the replies and push messages in the reply queue."""
+
+
+class FlowControl:
+    """The flow control state of one connection, and the decisions that depend on it.
+
+    The methods get the connection as an argument: a reference to it would make a cycle.
+    """
+
+    __slots__ = ("_input", "_order", "_registry", "_replies", "closing", "reading_paused", "stall")
+
+    def __init__(
+        self, registry: ClientRegistry, incoming: ClientInput, replies: ReplyQueue, order: ConnectionOrder
+    ) -> None:
+        self._registry = registry
+        self._input = incoming
+        self._replies = replies
+        self._order = order
+        self.reading_paused = False
+        self.stall: WriteStall | None = None
+        """Set while the client is write-blocked."""
+        self.closing = False
+        """True when the connection closes as soon as all queued replies are written."""
+
+    def release(self, replies: ReplyQueue, order: ConnectionOrder) -> None:
+        """Switch to the empty queue and order of a closed connection, so that the old ones can be freed."""
+        self.closing = True
+        self._replies = replies
+        self._order = order
+        if self.stall is not None:
+            self.stall.queued_bytes = 0
+
+    # ------------------------------------------------------------------- input
+
+    def logged_out(self, client: Client) -> bool:
+        """Return whether RESET has logged the client out, so that the pre-authentication limits apply."""
+        return client.state.user == NO_USER and self._input.parser.error is None
+
+    def may_parse(self, client: Client) -> bool:
+        """Return whether more deferred input may be parsed, or earlier commands must finish first."""
+        incoming = self._input
+        if self.closing or self.logged_out(client) or self.output_full(client):
+            return False
+        if (incoming.backlog and not incoming.gathered_bytes) or self._replies.awaited is not None:
+            return False
+        commands_max = UNANSWERED_COMMANDS_MAX if self.stall is None else COMMANDS_AHEAD_MAX
+        return (
+            self._replies.unanswered + len(incoming.backlog) <= commands_max
+            and self._order.held_bytes + incoming.gathered_bytes <= UNANSWERED_BYTES_MAX
+        )
+
+    def pause_reading(self, client: Client) -> None:
+        """Pause reading, unless the client is in a blocking command or must finish writing its pipeline."""
+        transport = client.transport
+        if self.reading_paused or transport is None:
+            return
+        if not self.closing:
+            if self._replies.blocking and self._input.deferred.length <= WAITING_INPUT_BYTES:
+                return
+            if self.stall is not None and self._registry.buffers.may_hold(client):
+                return
+        self.reading_paused = True
+        transport.pause_reading()
+
+    def maybe_resume_reading(self, client: Client) -> None:
+        """Resume reading once the commands in flight are down to half the limits."""
+        transport, scheduler = client.transport, self._registry.scheduler
+        if transport is None or self.closing:
+            return
+        if self.stall is not None:
+            ready = not self._input.eof and self._registry.buffers.may_hold(client)
+        else:
+            ready = (
+                not (self._input.pending or self.logged_out(client))
+                and self._replies.unanswered <= UNANSWERED_COMMANDS_MAX // 2
+                and self._order.held_bytes <= UNANSWERED_BYTES_MAX // 2
+            )
+        if not ready:
+            return
+        if scheduler.overloaded or not scheduler.may_resume():
+            # Reschedule, since the client may have no request in flight whose reply would wake it.
+            scheduler.schedule(client)
+        else:
+            self.reading_paused = False
+            transport.resume_reading()
+
+    # ------------------------------------------------------------------ output
+
+    def begin_stall(self, client: Client) -> None:
+        """Mark the client as write-blocked."""
+        self.stall = WriteStall(self._accepted_bytes(client))
+        self.start_stuck_timer(client)
+        self._registry.buffers.add_write_blocked(client)
+
+    def end_stall(self, client: Client) -> None:
+        """Record that the client has read its replies."""
+        self.stall = None
+        client.stuck_since_ms = 0
+        self._registry.buffers.remove_write_blocked(client)
+        if self._input.pending:
+            self.pause_reading(client)
+        elif self._input.parser.buffered_bytes:
+            self.start_stuck_timer(client)
+
+    def output_full(self, client: Client) -> bool:
+        """Return whether the client is write-blocked with so many unsent bytes that no more are encoded."""
+        if self.stall is None or client.transport is None:
+            return False
+        ahead = self._input.deferred.length > INPUT_AHEAD_BYTES
+        limit = REPLIES_AHEAD_BYTES if ahead else UNSENT_BYTES_HIGH
+        return client.transport.get_write_buffer_size() > limit
+
+    def _accepted_bytes(self, client: Client) -> int:
+        """Return how many bytes of all replies the kernel has accepted."""
+        assert client.transport is not None
+        return self._replies.taken_bytes - client.transport.get_write_buffer_size()
+
+    # ---------------------------------------------------------------- timeouts
+
+    def start_stuck_timer(self, client: Client) -> None:
+        """Have the sweeper close the client unless it makes progress in time."""
+        client.stuck_since_ms = self._registry.now_ms
+        self._registry.sweeper.active.add(client)
+
+    def why_stuck(self, client: Client, now_ms: int) -> str | None:
+        """Return why a stuck client must be closed, or None."""
+        stall = self.stall
+        if stall is not None and client.transport is not None:
+            accepted = self._accepted_bytes(client)
+            if accepted != stall.accepted_bytes:  # the client is reading, however slowly
+                stall.accepted_bytes = accepted
+                client.stuck_since_ms = now_ms
+        stuck_ms = now_ms - client.stuck_since_ms if client.stuck_since_ms else 0
+        keeps_writing = stall is not None and self._input.deferred.length > INPUT_AHEAD_BYTES
+        if keeps_writing and client.buffered_bytes > PIPELINE_BYTES_MAX and stuck_ms > FULL_MS_MAX:
+            # Deadlock: the client waits for the node to read, and the node for the client to read.
+            return f"it wrote commands and read no replies until both took {client.buffered_bytes} bytes"
+        if stuck_ms <= STUCK_MS_MAX:
+            return None
+        if self.closing:
+            return "it did not take the end of its connection"
+        return "it did not finish a command" if stall is None else "it did not read its replies"
