@@ -20,7 +20,7 @@ import balsadb
 from balsadb import Node
 from balsadb.server.config import make_config
 
-PACKAGE = str(Path(balsadb.__file__).parents[1])
+PACKAGE = str(Path(balsadb.__file__).parent)
 CLIENTS = 64
 ROUNDS = 20
 TOLERANCE = 1.1

@@ -12,7 +12,7 @@ import pytest
 import balsadb
 from server.lone_node import lone_node
 
-PACKAGE = Path(balsadb.__file__).parents[1]
+PACKAGE = Path(balsadb.__file__).parent
 PAGE = PACKAGE.parent.parent / "docs" / "architecture" / "README.md"
 SET = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
 PEERS = "server/peers/connections.py"
