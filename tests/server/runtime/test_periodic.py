@@ -80,7 +80,7 @@ def _armed_in(function: ast.FunctionDef) -> set[str]:
 
 @pytest.mark.slow
 def test_nothing_else_of_the_server_arms_itself_again():
-    for path in Path(balsadb.server.__file__).parents[1].rglob("*.py"):
+    for path in Path(balsadb.server.__file__).parent.rglob("*.py"):
         if path.name != Path(periodic.__file__).name:
             allowed = ENDS_THE_NODE.get(path.name, set()) | FEW_TIMES.get(path.name, set())
             assert arming_themselves(path.read_text()) <= allowed, f"{path.name}: use Periodic"
