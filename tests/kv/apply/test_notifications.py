@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+import random
 
 import pytest
 from redis import Redis, ResponseError
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.notifications import TOLD
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.event_classes import parse_classes, show_classes
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
+from balsadb.sim.commands.generator import CALLABLE, CommandGenerator
 
 SILENT = {
     *(b"FLUSHALL", b"FLUSHDB", b"SWAPDB", b"XACK", b"PUBLISH", b"SPUBLISH", b"EVAL", b"EVALSHA", b"SCRIPT"),
@@ -72,6 +75,8 @@ COPY a b
 COPY a b
 COPY a b REPLACE
 COPY a a DB 3
+COPY a DB REPLACE
+MSET twice 1 twice 2
 MOVE b 3
 MOVE b 3
 HSET hash f v g w
@@ -111,6 +116,7 @@ SREM s 9
 SMOVE s s2 2
 SADD s 2
 SMOVE s s2 2
+SPOP s 0
 SPOP s
 SADD s 1 2 3
 SADD t 2 3 4
@@ -118,6 +124,7 @@ SINTERSTORE u s t
 SUNIONSTORE u s t
 SDIFFSTORE u s s
 SDIFFSTORE u s s
+SPOP t 10
 SPOP t 10
 ZADD z 1 a 2 b 3 c
 ZADD z 1 a
@@ -251,9 +258,41 @@ def test_classes_are_shown_as_they_are_read(letters):
     assert show_classes(parse_classes(letters.encode())).decode() == letters
 
 
-def test_every_command_that_changes_keys_is_told_or_silent():
-    writes = {name for name, command in COMMANDS.items() if command.kind is Kind.WRITE}
-    assert writes == TOLD | SILENT
+def test_a_blocking_read_publishes_the_consumer_that_it_creates(fed):
+    fed.do("XGROUP CREATE x g 0 MKSTREAM")
+    fed.do("CONFIG.EVENTS Kt")
+    read = "XREADGROUP GROUP g alice BLOCK 5 STREAMS x >"
+    assert told(fed, read) == [(b"__keyspace@0__:x", b"xgroup-createconsumer")]
+    assert told(fed, read) == []
+
+
+def test_every_write_publishes_events_and_names_the_keys_that_it_creates_or_deletes():
+    """Calls are generated from the command table, so a new command is covered without being listed."""
+    quiet = {name for name, command in COMMANDS.items() if command.kind is Kind.WRITE} - SILENT
+    for seed in range(100):
+        rng, machine = random.Random(seed), StateMachine([1])
+        generator = CommandGenerator(rng, (0, 1), confined=True)
+        waiting = [[b"RAFT.LEVEL", b"%d" % NEWEST], [b"CONFIG.EVENTS", b"KAn"]]
+        for index in range(1, 300):
+            forms = [form for form in CALLABLE if form.command.name in quiet]
+            if not waiting:
+                aimed = forms and rng.random() < 0.4
+                waiting = [generator.call_of(rng.choice(forms)) if aimed else generator.call()]
+            call, before = waiting.pop(0), set(machine.keys())
+            payload = encode_batch(1, 1, index, [call], (), NEWEST)
+            generator.learn(call, machine.apply_commands(index, 1, 1, payload).replies[0])
+            waiting += generator.remedies()
+            events = {(one.channel.partition(b"__:")[2], one.content) for one in machine.observed.messages}
+            machine.observed.messages.clear()
+            if events:
+                quiet.discard(call[0])
+            after = set(machine.keys())
+            gone = {key for key, event in events if event in (b"del", b"rename_from", b"move_from")}
+            assert after - before <= {key for key, event in events if event == b"new"}, call
+            assert before - after <= gone, call
+        if not quiet:
+            break
+    assert quiet == set()
 
 
 def test_events_are_those_of_redis(fed, redis_port):

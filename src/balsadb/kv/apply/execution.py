@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.notifications import run_notifying, tell_misses
+from balsadb.kv.apply.notifications import notify_misses
 from balsadb.kv.commands import acl, memory, scripting
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys
@@ -225,7 +225,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             reply, position = _skip(space, commands, position)
         elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
             try:
-                reply = run_notifying(runner[0], space, argv) if space.events else runner[0](space, argv)
+                reply = runner[0](space, argv)
             except CommandFailed as refused:
                 reply = refused.refusal
             if reply is _OVER_BUDGET:
@@ -268,7 +268,7 @@ def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     try:
-        return run_notifying(handler, space, argv) if space.events else handler(space, argv)
+        return handler(space, argv)
     except CommandFailed as refused:
         return refused.refusal
 
@@ -500,7 +500,7 @@ def _size(space: Keyspace, reply: Reply) -> int:
 def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run one command that changes nothing."""
     if space.events & MISS and argv:
-        tell_misses(space, argv)
+        notify_misses(space, argv)
     runner = READS.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
         return _call(runner[0], space, argv)

@@ -7,6 +7,8 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import update_string
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
@@ -49,9 +51,10 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
         value.extend(bytes(place + 1 - len(value)))
     old = int(value[place] & mask > 0)
     if former is not None and old == bit and len(value) == len(former[0]):
+        space.notify(events.STRING, b"setbit", argv[1])
         return old
     value[place] = value[place] | mask if bit else value[place] & ~mask
-    refusal = space.update(argv[1], bytes(value), former)
+    refusal = update_string(space, argv[1], bytes(value), former, b"setbit")
     return old if refusal is None else refusal
 
 
@@ -152,9 +155,15 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
     if operation == b"NOT":
         first ^= (1 << 8 * size) - 1
     if not size:
-        space.drop(argv[2])
+        if space.drop(argv[2]):
+            space.notify(events.GENERIC, b"del", argv[2])
         return 0
-    return space.write(argv[2], first.to_bytes(size, "little")) or size
+    new = space.is_new(argv[2])
+    refusal = space.write(argv[2], first.to_bytes(size, "little"))
+    if refusal is not None:
+        return refusal
+    space.notify(events.STRING, b"set", argv[2], new)
+    return size
 
 
 # ------------------------------------------------------------------- BITFIELD
@@ -241,6 +250,8 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
         refusal = space.update(argv[1], value, former)
         if refusal is not None:
             return refusal
+    if size:
+        space.notify(events.STRING, b"setbit", argv[1], former is None)
     return replies
 
 

@@ -8,6 +8,7 @@ from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
@@ -42,7 +43,10 @@ def copy(space: Keyspace, argv: list[bytes]) -> Reply:
             return SYNTAX_ERROR
     if database == space.database and argv[1] == argv[2]:
         return _SAME
-    return int(copy_key(space, argv[1], argv[2], database, replace))
+    if not copy_key(space, argv[1], argv[2], database, replace):
+        return 0
+    space.notify(events.GENERIC, b"copy_to", argv[2], new=True, database=database)
+    return 1
 
 
 # --------------------------------------------------------------------- OBJECT

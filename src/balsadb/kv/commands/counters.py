@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
+from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
@@ -63,7 +64,7 @@ def _add(space: Keyspace, key: bytes, amount: int) -> Reply:
     value += amount
     if not INTEGER_MIN <= value <= INTEGER_MAX:
         return OVERFLOW
-    refusal = space.update(key, b"%d" % value, former)
+    refusal = update_string(space, key, b"%d" % value, former, b"incrby")
     return value if refusal is None else refusal
 
 
@@ -88,7 +89,7 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     if isinstance(total, Infinite):
         return _INFINITE_SUM
     text = format_float(total)
-    return space.update(key, text, former) or text
+    return update_string(space, key, text, former, b"incrbyfloat") or text
 
 
 COMMANDS: Final = _string.commands

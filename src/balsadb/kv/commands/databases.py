@@ -7,6 +7,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -60,7 +61,12 @@ def move(space: Keyspace, argv: list[bytes]) -> Reply:
     record = space.get(argv[1])
     assert record is not None
     refusal = space.remove_all({argv[1]: record})
-    return 1 if refusal is None else refusal
+    if refusal is not None:
+        return refusal
+    space.notify(events.NEW, b"new", argv[1], database=database)
+    space.notify(events.GENERIC, b"move_from", argv[1])
+    space.notify(events.GENERIC, b"move_to", argv[1], database=database)
+    return 1
 
 
 _FLUSH_TIPS: Final = "request_policy:all_shards response_policy:all_succeeded"

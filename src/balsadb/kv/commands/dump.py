@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -121,7 +122,12 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
         deadline = max(1, ttl + (space.ahead_ms if b"ABSTTL" in options else space.log_time_ms))
         if deadline > INTEGER_MAX:
             return invalid_expire_time(b"restore")
+    existed = space.header(key) is not None
     store(space, key, content, deadline)
+    if not space.is_due(deadline):
+        space.notify(events.GENERIC, b"restore", key, new=True)
+    elif existed:
+        space.notify(events.GENERIC, b"del", key)
     return OK
 
 

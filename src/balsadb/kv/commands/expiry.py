@@ -6,8 +6,10 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.prefetch import Headers
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import fits, integer
@@ -30,7 +32,13 @@ def _set_with_time(unit_ms: int, command: bytes, space: Keyspace, argv: list[byt
     deadline = positive_deadline(space, argv[2], unit_ms, True, command)
     if isinstance(deadline, ErrorReply):
         return deadline
-    return space.replace(argv[1], argv[3], deadline, space.header(argv[1])) or OK
+    former = space.header(argv[1])
+    refusal = space.replace(argv[1], argv[3], deadline, former)
+    if refusal is not None:
+        return refusal
+    space.notify(events.STRING, b"set", argv[1], former is None)
+    notify_expiry(space, argv[1], deadline)
+    return OK
 
 
 _generic.command(
@@ -85,6 +93,10 @@ def getex(space: Keyspace, argv: list[bytes]) -> Reply:
         refusal = space.replace(key, record[0], deadline, record)
         if refusal is not None:
             return refusal
+        if deadline:
+            notify_expiry(space, key, deadline)
+        else:
+            space.notify(events.GENERIC, b"persist", key)
     return record[0]
 
 
@@ -108,7 +120,10 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
         return 0
     # A time in the past, including 0 and negative ones, deletes the key at once.
     refusal = space.replace(key, record[0], max(deadline, 1), record)
-    return 1 if refusal is None else refusal
+    if refusal is not None:
+        return refusal
+    notify_expiry(space, key, max(deadline, 1))
+    return 1
 
 
 def _conditions(words: list[bytes]) -> set[bytes]:
@@ -188,7 +203,10 @@ def persist(space: Keyspace, argv: list[bytes]) -> Reply:
     if record is None or not deadline_of(record):
         return 0
     refusal = space.replace(argv[1], record[0], 0, record)
-    return 1 if refusal is None else refusal
+    if refusal is not None:
+        return refusal
+    space.notify(events.GENERIC, b"persist", argv[1])
+    return 1
 
 
 # --------------------------------------------------------------------------- TTL

@@ -248,14 +248,14 @@ class _Search:
             found.sort(key=_distance_of, reverse=self.order == b"DESC")
         return found[: self.count or None]
 
-    def answer(self, space: Keyspace) -> Reply:
-        """Run the search, and return or store its result."""
+    def answer(self, space: Keyspace, event: bytes) -> Reply:
+        """Run the search, and return its result or store it and publish `event`."""
         found = self.find(space)
         if self.target is not None:
             scored = [
                 (member, away / self.unit if self.by_distance else score) for away, member, score in found
             ]
-            return store(space, self.target, scored)
+            return store(space, self.target, scored, event)
         if not self.told:
             return [member for _, member, _ in found]
         return [self._tell(*one) for one in found]
@@ -281,7 +281,7 @@ def _geosearch(stores: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     if stores:
         search.target = argv[1]
     search.read_options(argv[source + 1 :], True, stores)
-    return search.answer(space)
+    return search.answer(space, b"geosearchstore")
 
 
 _WHERE: Final = (
@@ -320,7 +320,7 @@ def _georadius(by_member: bool, may_store: bool, space: Keyspace, argv: list[byt
     if search.ranking is not None or not by_member:
         search.within(argv[at], argv[at + 1])
     search.read_options(argv[at + 2 :], False, may_store)
-    return search.answer(space)
+    return search.answer(space, b"georadiusstore")
 
 
 for _name, _by_member, _may_store in (

@@ -13,6 +13,7 @@ from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse
 from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, check_items, invalid_expire_time
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
@@ -61,8 +62,11 @@ def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
 def hset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set fields of a hash, and return how many are new."""
     check_pairs(argv, 2)
+    new = space.is_new(argv[1])
     found, _ = own(space, argv)
-    return sum([found.put(argv[at], argv[at + 1]) for at in range(2, len(argv), 2)])
+    added = sum([found.put(argv[at], argv[at + 1]) for at in range(2, len(argv), 2)])
+    space.notify(events.HASH, b"hset", argv[1], new)
+    return added
 
 
 @_hash.command(
@@ -90,6 +94,7 @@ def hsetnx(space: Keyspace, argv: list[bytes]) -> Reply:
         return 0
     found, _ = own(space, argv)
     found.put(argv[2], argv[3])
+    space.notify(events.HASH, b"hset", argv[1], former is None)
     return 1
 
 
@@ -131,6 +136,8 @@ def hdel(space: Keyspace, argv: list[bytes]) -> Reply:
         return 0
     found, collection = own(space, argv)
     gone = sum([found.pop(field) is not None for field in argv[2:]])
+    if gone:
+        space.notify(events.HASH, b"hdel", argv[1])
     space.settle(argv[1], collection)
     return gone
 
@@ -208,6 +215,7 @@ def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
     if not INTEGER_MIN <= number <= INTEGER_MAX:
         return OVERFLOW
     _change(space, argv, b"%d" % number)
+    space.notify(events.HASH, b"hincrby", argv[1], former is None)
     return number
 
 
@@ -237,6 +245,7 @@ def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
         return _INFINITE
     text = format_float(total)
     _change(space, argv, text)
+    space.notify(events.HASH, b"hincrbyfloat", argv[1], former is None)
     return text
 
 
@@ -350,6 +359,8 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
             found.put(field, value, deadline)
             space.schedule_field_expiry(argv[1], deadline)
             replies.append(1)
+    if 1 in replies or 2 in replies:
+        space.notify(events.HASH, b"hdel" if deadline <= space.log_time_ms else b"hexpire", argv[1])
     space.settle(argv[1], collection)
     return replies
 
@@ -372,6 +383,8 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
         else:
             found.put(field, value)
             replies.append(1)
+    if 1 in replies:
+        space.notify(events.HASH, b"hpersist", argv[1])
     return replies
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -52,7 +53,7 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
     changed = [add(registers, element) for element in argv[2:]]
     if former is not None and not any(changed):
         return 0
-    return space.update(argv[1], sketch_of(registers), former) or 1
+    return update_string(space, argv[1], sketch_of(registers), former, b"pfadd") or 1
 
 
 @_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")
@@ -70,7 +71,7 @@ def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
 def pfmerge(space: Keyspace, argv: list[bytes]) -> Reply:
     """Merge HyperLogLogs into a key."""
     former = _find(space, argv[1])
-    return space.update(argv[1], sketch_of(_union(space, argv[1:])), former) or OK
+    return update_string(space, argv[1], sketch_of(_union(space, argv[1:])), former, b"pfadd") or OK
 
 
 COMMANDS: Final = _hyperloglog.commands

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.prefetch import Headers
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
@@ -25,7 +26,12 @@ def delete(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove keys and return how many of them were present."""
     former = {key: record for key in argv[1:] if (record := space.header(key)) is not None}
     refusal = space.remove_all(former)
-    return len(former) if refusal is None else refusal
+    if refusal is not None:
+        return refusal
+    if space.events:
+        for key in former:
+            space.notify(events.GENERIC, b"del", key)
+    return len(former)
 
 
 @_generic.command("EXISTS", -2, "1.0.0", "readonly fast", "1..-1:RO", "key [key ...]", prefetch=Headers())
@@ -104,7 +110,12 @@ def _move(space: Keyspace, key: bytes, to: bytes) -> ErrorReply | None:
         return NO_SUCH_KEY
     if key == to:
         return None
-    return space.rename(key, to, record)
+    refusal = space.rename(key, to, record)
+    if refusal is None:
+        space.notify(events.NEW, b"new", to)  # as in Redis, even if it replaces a key
+        space.notify(events.GENERIC, b"rename_from", key)
+        space.notify(events.GENERIC, b"rename_to", to)
+    return refusal
 
 
 COMMANDS: Final = _generic.commands

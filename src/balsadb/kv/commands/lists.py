@@ -8,6 +8,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.prefetch import ListEnd, Positions
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
@@ -36,6 +37,13 @@ def find(space: Keyspace, key: bytes) -> Tree | None:
 
 def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
     """Push elements one by one onto an end of a list; return the new length."""
+    new = space.is_new(key)
+    length = _insert(space, key, elements, left)
+    space.notify(events.LIST, b"lpush" if left else b"rpush", key, new)
+    return length
+
+
+def _insert(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
     space.spend(len(key) + sum(len(element) for element in elements))
     tree = Tree(space, space.own(key, LIST))
     for element in elements:
@@ -56,6 +64,7 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
         tree.remove(0 if left else len(tree) - len(found), len(found))
     else:
         found = [tree.take(0 if left else len(tree) - 1)]
+    space.notify(events.LIST, b"lpop" if left else b"rpop", key)
     space.settle(key, collection)
     return found if left else found[::-1]
 
@@ -179,17 +188,20 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
     tree = find(space, source)
     if tree is None:
         return None
-    find(space, destination)  # raises WRONGTYPE before anything changes
+    new = find(space, destination) is None  # raises WRONGTYPE before anything changes
     element: bytes = tree.at(0 if from_left else len(tree) - 1)[1]
     root = space.records.value(space.name(source))
     assert root is not None
     size = len(source) + len(destination) + len(element) + space.rewritten_bytes(root)
     space.check_room(destination, size)
+    # Redis publishes the push first.
+    space.notify(events.LIST, b"lpush" if to_left else b"rpush", destination, new)
     if source == destination and len(tree) == 1:
         space.own(source, LIST)  # popping would delete the key and lose its expiry time
+        space.notify(events.LIST, b"lpop" if from_left else b"rpop", source)
     else:
         pop(space, source, 1, from_left)
-        push(space, destination, [element], to_left)
+        _insert(space, destination, [element], to_left)
     return element
 
 
@@ -338,6 +350,7 @@ def lset(space: Keyspace, argv: list[bytes]) -> Reply:
         return _OUT_OF_RANGE
     space.spend(len(argv[1]) + len(argv[3]))
     Tree(space, space.own(argv[1], LIST)).replace(position, argv[3])
+    space.notify(events.LIST, b"lset", argv[1])
     return OK
 
 
@@ -360,24 +373,31 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return OK
-    size = len(tree)
-    start, count = slice_bounds(start, stop, size)
-    if count == size:
-        return OK
-    space.spend(len(argv[1]))
+    start, count = slice_bounds(start, stop, len(tree))
+    if count < len(tree):
+        _keep(space, argv[1], tree, start, count)
+    space.notify(events.LIST, b"ltrim", argv[1])
     if not count:
-        space.drop(argv[1])
+        space.notify(events.GENERIC, b"del", argv[1])
+    return OK
+
+
+def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> None:
+    """Remove all but `count` elements from `start` on."""
+    size = len(tree)
+    space.spend(len(key))
+    if not count:
+        space.drop(key)
     elif size - count > count and (kept := _few(tree, start, count)):
         # Most of the list is removed: drop it in constant time and write the rest again.
-        tree = Tree(space, space.renew(argv[1], LIST))
+        tree = Tree(space, space.renew(key, LIST))
         for element in kept:
             tree.insert(len(tree), element)
     else:
         check_items(size - count, b"LTRIM", b"smaller steps")
-        tree = Tree(space, space.own(argv[1], LIST))
+        tree = Tree(space, space.own(key, LIST))
         tree.remove(start + count, size - start - count)
         tree.remove(0, start)
-    return OK
 
 
 def _few(tree: Tree, start: int, count: int) -> list[bytes]:
@@ -429,6 +449,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
         tree = Tree(space, collection)
         for place in sorted(places, reverse=True):
             tree.remove(place)
+        space.notify(events.LIST, b"lrem", argv[1])
         space.settle(argv[1], collection)
     return len(places)
 
@@ -449,6 +470,7 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
     space.spend(len(argv[1]) + len(argv[4]))
     tree = Tree(space, space.own(argv[1], LIST))
     tree.insert(places[0] + (where == b"AFTER"), argv[4])
+    space.notify(events.LIST, b"linsert", argv[1])
     return len(tree)
 
 

@@ -85,7 +85,7 @@ class _Commands(Host):
         self._known = known
         self._space = space
         self._inner = inner
-        is_watched = inner.caller is not None or inner.events != 0 or inner.observed.tracking
+        is_watched = inner.caller is not None or inner.observed.tracking
         self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
         """True when a command in `DIRECT` needs nothing but its handler."""
 

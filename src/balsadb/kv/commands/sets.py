@@ -7,9 +7,11 @@ from typing import Final
 from balsadb.kv.commands.arguments import check_lookups, check_reply, take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.limits import LOOKUPS_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
@@ -40,8 +42,12 @@ def _members(members: list[bytes]) -> SetReply:
 def sadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add members and return how many of them are new."""
     space.spend(sum(len(word) for word in argv))
+    new = space.is_new(argv[1])
     tree = Tree(space, space.own(argv[1], SET))
-    return sum([tree.add(member) for member in argv[2:]])
+    added = sum([tree.add(member) for member in argv[2:]])
+    if added:
+        space.notify(events.SET, b"sadd", argv[1], new)
+    return added
 
 
 @_set.command(
@@ -61,6 +67,8 @@ def srem(space: Keyspace, argv: list[bytes]) -> Reply:
     collection = space.own(argv[1], SET)
     tree = Tree(space, collection)
     gone = sum([tree.pop(member) is not ABSENT for member in argv[2:]])
+    if gone:
+        space.notify(events.SET, b"srem", argv[1])
     space.settle(argv[1], collection)
     return gone
 
@@ -118,9 +126,11 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
         space.spend(sum(len(word) for word in argv))
         collection = space.own(source, SET)
         Tree(space, collection).pop(member)
+        space.notify(events.SET, b"srem", source)
         space.settle(source, collection)
         if target is None or target.get(member) is ABSENT:  # an unchanged destination must not trigger WATCH
             Tree(space, space.own(destination, SET)).add(member)
+            space.notify(events.SET, b"sadd", destination, target is None)
     return 1
 
 
@@ -145,6 +155,7 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
         tree = Tree(space, collection)
         for member in members:
             tree.pop(member)
+        space.notify(events.SET, b"spop", argv[1])
         space.settle(argv[1], collection)
     return members[0] if count is None else _members(members)
 
@@ -306,14 +317,15 @@ def take_limit(argv: list[bytes], start: int) -> int:
     return limit
 
 
-def store(space: Keyspace, key: bytes, members: list[bytes]) -> int:
+def store(space: Keyspace, key: bytes, members: list[bytes], event: bytes) -> int:
     """Replace a key with a set of distinct members, or delete it if there are none; return how many."""
     space.spend(len(key) + sum(map(len, members)))
-    space.drop(key)
+    existed = space.drop(key)
     if members:
         tree = Tree(space, space.own(key, SET))
         for member in members:
             tree.add(member)
+    notify_stored(space, events.SET, event, key, existed, len(members))
     return len(members)
 
 
@@ -323,7 +335,7 @@ _STORED: Final = "1:RW update; 2..-1:RO access"
 @_set.command("SINTERSTORE", -3, "1.0.0", "write denyoom", _STORED, "destination key [key ...]")
 def sinterstore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store the members that all sets have, and return how many they are."""
-    return store(space, argv[1], _inter(space, argv[2:], 2**62, b"SINTERSTORE"))
+    return store(space, argv[1], _inter(space, argv[2:], 2**62, b"SINTERSTORE"), b"sinterstore")
 
 
 @_set.command(
@@ -331,7 +343,7 @@ def sinterstore(space: Keyspace, argv: list[bytes]) -> Reply:
 )
 def sunionstore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store the members that any of the sets has, and return how many they are."""
-    return store(space, argv[1], _union(space, argv[2:], b"SUNIONSTORE"))
+    return store(space, argv[1], _union(space, argv[2:], b"SUNIONSTORE"), b"sunionstore")
 
 
 @_set.command(
@@ -339,7 +351,7 @@ def sunionstore(space: Keyspace, argv: list[bytes]) -> Reply:
 )
 def sdiffstore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store the members of the first set that none of the others has, and return how many they are."""
-    return store(space, argv[1], _diff(space, argv[2:], b"SDIFFSTORE"))
+    return store(space, argv[1], _diff(space, argv[2:], b"SDIFFSTORE"), b"sdiffstore")
 
 
 COMMANDS: Final = _set.commands

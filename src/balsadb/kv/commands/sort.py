@@ -8,6 +8,8 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import notify_stored
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE, CommandFailed, check_items
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
@@ -172,11 +174,12 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
     """Replace a key with a list, or delete it if there are no elements; return how many."""
     space.spend(len(key) + sum(len(element) for element in elements))
-    space.drop(key)
+    existed = space.drop(key)
     if elements:
         tree = Tree(space, space.own(key, LIST))
         for element in elements:
             tree.insert(len(tree), element)
+    notify_stored(space, events.LIST, b"sortstore", key, existed, len(elements))
     return len(elements)
 
 

@@ -161,7 +161,7 @@ def _tell(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _store(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
-    return store(space, argv[1], _combine(command, space, argv, 2, True)[0])
+    return store(space, argv[1], _combine(command, space, argv, 2, True)[0], argv[0].lower())
 
 
 for _command, _since, _what in (

@@ -10,8 +10,10 @@ from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.lists import take_mpop
+from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.prefetch import Items, Members, Positions
 from balsadb.kv.commands.sampling import draw, take_drawing
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import parse_score
@@ -82,12 +84,16 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
     """Run a ZADD that has no options."""
-    space.collection(argv[1], SORTED_SET)  # raises WRONGTYPE before the budget is charged
+    new = space.collection(argv[1], SORTED_SET) is None  # raises WRONGTYPE before the budget is charged
     space.spend(sum(len(word) for word in argv))
     ranking, _ = own(space, argv[1])
-    added = 0
+    added, changed = 0, False
     for score, member in pairs:
-        added += ranking.put(member, score) is None
+        old = ranking.put(member, score)
+        added += old is None
+        changed = changed or old is None or old != score
+    if changed:
+        space.notify(events.SORTED_SET, b"zadd", argv[1], new)
     return added
 
 
@@ -131,6 +137,8 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
             ranking.put(member, score)
             added += old is None
             changed += old is not None
+    if added or changed:
+        space.notify(events.SORTED_SET, b"zincr" if b"INCR" in options else b"zadd", argv[1], former is None)
     if b"INCR" in options:
         return reply
     return added + changed if b"CH" in options else added
@@ -152,6 +160,8 @@ def zrem(space: Keyspace, argv: list[bytes]) -> Reply:
     space.spend(sum(len(word) for word in argv))
     ranking, collection = own(space, argv[1])
     gone = sum([ranking.pop(member) is not None for member in argv[2:]])
+    if gone:
+        space.notify(events.SORTED_SET, b"zrem", argv[1])
     space.settle(argv[1], collection)
     return gone
 
@@ -389,17 +399,20 @@ def zrangestore(space: Keyspace, argv: list[bytes]) -> Reply:
     if asked.with_scores:
         return SYNTAX_ERROR
     ranking = find(space, argv[2])
-    return store(space, argv[1], [] if ranking is None else asked.find(ranking, b"ZRANGESTORE"))
+    return store(
+        space, argv[1], [] if ranking is None else asked.find(ranking, b"ZRANGESTORE"), b"zrangestore"
+    )
 
 
-def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]]) -> int:
+def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]], event: bytes) -> int:
     """Replace a key with a sorted set, or delete it if there are no members; return how many."""
     space.spend(len(key) + sum([len(member) + 8 for member, _ in members]))
-    space.drop(key)
+    existed = space.drop(key)
     if members:
         ranking, _ = own(space, key)
         for member, score in members:
             ranking.put(member, score)
+    notify_stored(space, events.SORTED_SET, event, key, existed, len(members))
     return len(members)
 
 
@@ -423,11 +436,11 @@ def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
     check_items(count, argv[0].upper(), b"smaller steps")
     if count:
         space.spend(sum(len(word) for word in argv))
-        _cut_out(space, argv[1], start, count)
+        _cut_out(space, argv[1], start, count, argv[0].lower())
     return count
 
 
-def _cut_out(space: Keyspace, key: bytes, start: int, count: int) -> list[tuple[bytes, float]]:
+def _cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) -> list[tuple[bytes, float]]:
     """Remove a range of ranks and return its members. A negative `start` counts from the end."""
     seen = find(space, key)
     assert seen is not None
@@ -435,6 +448,7 @@ def _cut_out(space: Keyspace, key: bytes, start: int, count: int) -> list[tuple[
     found = seen.by_rank(start, count)  # may raise, so it comes before any change
     ranking, collection = own(space, key)
     ranking.cut_out(start, found)
+    space.notify(events.SORTED_SET, event, key)
     space.settle(key, collection)
     return found
 
@@ -470,6 +484,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
         ranking, collection = own(space, argv[1])
         for member in members:
             ranking.pop(member)
+        space.notify(events.SORTED_SET, b"zremrangebylex", argv[1])
         space.settle(argv[1], collection)
     return count
 
@@ -480,7 +495,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
 def pop(space: Keyspace, key: bytes, count: int, lowest: bool) -> list[tuple[bytes, float]]:
     """Pop up to `count` of the lowest or highest members of an existing sorted set."""
     space.spend(len(key))
-    found = _cut_out(space, key, 0 if lowest else -count, count)
+    found = _cut_out(space, key, 0 if lowest else -count, count, b"zpopmin" if lowest else b"zpopmax")
     return found if lowest else found[::-1]
 
 

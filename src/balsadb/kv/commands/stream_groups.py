@@ -7,9 +7,10 @@ from typing import Final
 from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.commands.stream_reading import no_group
+from balsadb.kv.commands.stream_reading import no_group, see_consumer
 from balsadb.kv.commands.streams import find, own, take_id, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
 from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
@@ -24,7 +25,6 @@ from balsadb.kv.types.streams import (
     LAST,
     PENDING,
     READ,
-    SEEN,
     WHO,
     Group,
     Stream,
@@ -107,6 +107,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
             return _BUSY
         space.spend(sum(len(word) for word in argv))
         own(space, key).make_group(wanted, id, read)
+        space.notify(events.STREAM, b"xgroup-create", key, former is None)
         return OK
     if group is None:
         if name == b"DESTROY":
@@ -122,16 +123,22 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     match name:
         case b"SETID":
             group.plain[DELIVERED], group.plain[READ] = id, read
+            space.notify(events.STREAM, b"xgroup-setid", key)
             return OK
         case b"DESTROY":
             stream.drop_group(group)
+            space.notify(events.STREAM, b"xgroup-destroy", key)
             return 1
         case b"CREATECONSUMER":
             if group.find_consumer(argv[4]) is not None:
                 return 0
-            group.take_consumer(argv[4], space.log_time_ms)
+            see_consumer(space, key, group, argv[4])
             return 1
-    return group.drop_consumer(argv[4])
+    known = len(group.plain[CONSUMERS])
+    pending = group.drop_consumer(argv[4])
+    if len(group.plain[CONSUMERS]) < known:
+        space.notify(events.STREAM, b"xgroup-delconsumer", key)
+    return pending
 
 
 def _group_id(stream: Stream | None, word: bytes) -> bytes:
@@ -276,8 +283,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         return no_group(argv[1], argv[2])
     stream, group = found
     group.plain[DELIVERED] = max(group.plain[DELIVERED], last)
-    consumer = group.take_consumer(argv[3], now_ms)
-    consumer[SEEN] = now_ms
+    consumer = see_consumer(space, argv[1], group, argv[3])
     replies: list[Reply] = []
     for id in ids:
         former = group.pending.get(id)
@@ -337,8 +343,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         return no_group(argv[1], argv[2])
     stream, group = found
     now_ms = space.log_time_ms
-    consumer = group.take_consumer(argv[3], now_ms)
-    consumer[SEEN] = now_ms
+    consumer = see_consumer(space, argv[1], group, argv[3])
     claimed: list[Reply] = []
     deleted: list[Reply] = []
     start = group.pending.rank(LAST if bounds is None else bounds[0])

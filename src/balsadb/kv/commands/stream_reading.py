@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
@@ -15,6 +16,7 @@ from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.streams import (
     ACTIVE,
+    CONSUMERS,
     DELIVERED,
     FIRST,
     LAST,
@@ -38,6 +40,16 @@ _NOT_IN_XREAD: Final = ErrorReply(
 def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
     """Return the error reply for a missing key or consumer group."""
     return ErrorReply(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
+
+
+def see_consumer(space: Keyspace, key: bytes, group: Group, name: bytes) -> list[Any]:
+    """Return a consumer of a group that is being written, creating it if needed, and update its seen time."""
+    known = len(group.plain[CONSUMERS])
+    consumer = group.take_consumer(name, space.log_time_ms)
+    consumer[SEEN] = space.log_time_ms
+    if len(group.plain[CONSUMERS]) > known:
+        space.notify(events.STREAM, b"xgroup-createconsumer", key)
+    return consumer
 
 
 def _unbalanced(grouped: bool) -> ErrorReply:
@@ -207,8 +219,7 @@ def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -
 def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | None:
     """Deliver new entries. If there are none, only update the consumer's seen time and return None."""
     stream, group = _own_group(space, key, asked.group, False)
-    consumer = group.take_consumer(asked.consumer, space.log_time_ms)
-    consumer[SEEN] = space.log_time_ms
+    see_consumer(space, key, group, asked.consumer)
     start = next_id(group.plain[DELIVERED])
     entries = [] if start is None else asked.next_entries(stream, start)
     if not entries:
@@ -225,7 +236,7 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
 def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) -> list[Reply] | None:
     """Return a consumer's pending entries after an id; None if not even one fits into the reply."""
     stream, group = _own_group(space, key, asked.group, False)
-    group.take_consumer(asked.consumer, space.log_time_ms)[SEEN] = space.log_time_ms
+    see_consumer(space, key, group, asked.consumer)
     replies: list[Reply] = []
     start = next_id(after)
     for id in [] if start is None else group.of_consumer(asked.consumer, start, LAST, asked.count):

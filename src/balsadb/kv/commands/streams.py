@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items, wrong_arity
 from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
@@ -177,8 +178,9 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     stream.add(id, fields)
-    if options.trims:
-        stream.trim(options.count(stream))
+    space.notify(events.STREAM, b"xadd", argv[1], former is None)
+    if options.trims and stream.trim(options.count(stream)):
+        space.notify(events.STREAM, b"xtrim", argv[1])
     return show_id(id)
 
 
@@ -227,6 +229,7 @@ def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
         check_items(count // 16, b"XTRIM", b"smaller steps")
         space.spend(len(argv[1]))
         own(space, argv[1]).trim(count)
+        space.notify(events.STREAM, b"xtrim", argv[1])
     return count
 
 
@@ -245,7 +248,10 @@ def xdel(space: Keyspace, argv: list[bytes]) -> Reply:
     ids = [take_id(word) for word in argv[2:]]
     space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
-    return sum([stream.delete(id) for id in ids])
+    deleted = sum([stream.delete(id) for id in ids])
+    if deleted:
+        space.notify(events.STREAM, b"xdel", argv[1])
+    return deleted
 
 
 def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
@@ -333,6 +339,7 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
     stream.last = id
     stream.added = added if added >= 0 else stream.added
     stream.deleted = deleted if deleted != FIRST else stream.deleted
+    space.notify(events.STREAM, b"xsetid", argv[1])
     return OK
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
@@ -54,7 +55,7 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     if offset + len(piece) > VALUE_BYTES_MAX:  # checked before the padding is allocated
         return VALUE_TOO_LONG
     value = value[:offset].ljust(offset, b"\0") + piece + value[offset + len(piece) :]
-    return space.update(argv[1], value, former) or len(value)
+    return update_string(space, argv[1], value, former, b"setrange") or len(value)
 
 
 COMMANDS: Final = _string.commands

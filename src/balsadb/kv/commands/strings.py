@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.notifications import notify_expiry, update_string
 from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
+from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
@@ -44,8 +46,10 @@ class _SetPrefetch(Prefetch):
 def set_(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store a value under a key; with NX only if it is absent, with XX only if present, with IFEQ only if it
     has a certain value."""
-    if len(argv) == 3:
+    if len(argv) == 3 and not space.events:
         return space.write(argv[1], argv[2]) or _OK
+    if len(argv) == 3:
+        return _write(space, argv[1], argv[2]) or _OK
     options = parse_options(argv[3:], setting=True)
     if isinstance(options, ErrorReply):
         return options
@@ -71,7 +75,28 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         refusal = space.replace(key, argv[2], deadline, former)
     if refusal is not None:
         return refusal
+    space.notify(events.STRING, b"set", key, former is None and not space.is_due(deadline))
+    if deadline:
+        notify_expiry(space, key, deadline, former is not None)
     return old if options.old else OK
+
+
+def _write(space: Keyspace, key: bytes, value: bytes) -> ErrorReply | None:
+    new = space.is_new(key)
+    refusal = space.write(key, value)
+    if refusal is None:
+        space.notify(events.STRING, b"set", key, new)
+    return refusal
+
+
+def _write_all(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
+    new = {key for key in argv[1::2] if space.is_new(key)} if space.events else None
+    refusal = space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True)))
+    if refusal is None and new is not None:
+        for key in argv[1::2]:
+            space.notify(events.STRING, b"set", key, key in new)
+            new.discard(key)
+    return refusal
 
 
 @_string.command("GET", 2, "1.0.0", "readonly fast", "1:RO access", "key")
@@ -87,7 +112,7 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
     if former is not None and len(former[0]) + len(argv[2]) > VALUE_BYTES_MAX:
         return VALUE_TOO_LONG  # checked early: the copy of a failed APPEND is not charged
     value = argv[2] if former is None else former[0] + argv[2]
-    return space.update(argv[1], value, former) or len(value)
+    return update_string(space, argv[1], value, former, b"append") or len(value)
 
 
 @_string.command("STRLEN", 2, "2.2.0", "readonly fast", "1:RO", "key", prefetch=Headers())
@@ -130,7 +155,7 @@ def mset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store several values under their keys, all at once."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"mset")
-    return space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True))) or OK
+    return _write_all(space, argv) or OK
 
 
 @_string.command(
@@ -149,7 +174,7 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
         return wrong_arity(b"msetnx")
     if any(space.header(key) is not None for key in argv[1::2]):
         return 0
-    refusal = space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True)))
+    refusal = _write_all(space, argv)
     return 1 if refusal is None else refusal
 
 
@@ -158,7 +183,7 @@ def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store a value if the key is absent; return 1 if it did."""
     if space.header(argv[1]) is not None:
         return 0
-    refusal = space.write(argv[1], argv[2])
+    refusal = _write(space, argv[1], argv[2])
     return 1 if refusal is None else refusal
 
 
@@ -169,6 +194,7 @@ def getset(space: Keyspace, argv: list[bytes]) -> Reply:
     refusal = space.replace(argv[1], argv[2], 0, former)
     if refusal is not None:
         return refusal
+    space.notify(events.STRING, b"set", argv[1], former is None)
     return None if former is None else former[0]
 
 
@@ -179,7 +205,10 @@ def getdel(space: Keyspace, argv: list[bytes]) -> Reply:
     if record is None:
         return None
     refusal = space.remove_all({argv[1]: record})
-    return record[0] if refusal is None else refusal
+    if refusal is not None:
+        return refusal
+    space.notify(events.GENERIC, b"del", argv[1])
+    return record[0]
 
 
 COMMANDS: Final = _string.commands

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import google_crc32c
 
 from balsadb.kv.protocol.errors import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed
-from balsadb.kv.protocol.event_classes import FOLLOWED, KEYEVENT, KEYSPACE
+from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSPACE, NEW
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
@@ -475,12 +475,13 @@ class Keyspace(RecordSpace):
         )
 
     def settle(self, key: bytes, collection: Collection) -> None:
-        """Finish modifying a collection: delete its key if it is now empty."""
+        """Finish modifying a collection: if it is now empty, delete its key and publish the event `del`."""
         root = collection.roots[0]
         if isinstance(root, Leaf) and not root.count:
             record = self.records.get(self.name(key))
             assert record is not None
             self.remove(self.name(key), record)
+            self.notify(GENERIC, b"del", key)
 
     def drop(self, key: bytes) -> bool:
         """Delete a key; tell whether it existed."""
@@ -542,9 +543,18 @@ class Keyspace(RecordSpace):
             self.history.begin(self.index)
         observed.want(observed.tracking, following)
 
-    def notify(self, kind: int, event: bytes, key: bytes, database: int = -1) -> None:
-        """Publish a keyspace notification if its class is enabled. `database` defaults to the selected
-        one."""
+    def is_new(self, key: bytes) -> bool:
+        """Return the `new` argument of `notify` for a key that is about to be written."""
+        return self.events != 0 and self.events & NEW != 0 and self.header(key) is None
+
+    def notify(self, kind: int, event: bytes, key: bytes, new: bool = False, database: int = -1) -> None:
+        """Publish a keyspace notification if its class is enabled.
+
+        With `new` the event has created the key, so the event `new` precedes it. `database` defaults to the
+        selected one.
+        """
+        if new:
+            self.notify(NEW, b"new", key, False, database)
         if self.events & kind:
             number = self.database if database < 0 else database
             messages = self.observed.messages
