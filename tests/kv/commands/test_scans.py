@@ -52,7 +52,7 @@ def test_a_scan_in_peace_returns_every_key_once(timed):
 
 def test_no_call_looks_at_more_keys_than_its_count_nor_than_the_bound(timed):
     fill(timed, 2_000)
-    assert len(timed.read("SCAN 0")[1]) == key_scans.SCAN_KEYS
+    assert len(timed.read("SCAN 0")[1]) == 10
     assert len(timed.read("SCAN 0 COUNT 77")[1]) == 77
     assert len(timed.read("SCAN 0 COUNT 1000000")[1]) == key_scans.SCAN_KEYS_MAX
     assert timed.read("SCAN 0 MATCH nothing*")[1] == []

@@ -8,6 +8,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import update_string
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
@@ -195,25 +196,19 @@ _Step = tuple[bytes, bool, int, int, int, bytes]
 
 def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
     steps: list[_Step] = []
-    overflow, at = b"WRAP", 2
-    while at < len(argv):
-        name = argv[at].upper()
-        if name == b"OVERFLOW" and at + 1 < len(argv):
-            overflow = argv[at + 1].upper()
+    overflow = b"WRAP"
+    for name, values in each_option(argv[2:], {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}):
+        if name == b"OVERFLOW":
+            overflow = values[0].upper()
             if overflow not in (b"WRAP", b"SAT", b"FAIL"):
                 raise CommandFailed(_BAD_OVERFLOW)
-            at += 2
             continue
-        words = 3 if name == b"GET" else 4
-        if name not in (b"GET", b"SET", b"INCRBY") or at + words > len(argv):
-            raise CommandFailed(SYNTAX_ERROR)
-        signed, width = _take_type(argv[at + 1])
-        offset = take_offset(argv[at + 2], width)
-        operand = take_integer(argv[at + 3]) if words == 4 else 0
+        signed, width = _take_type(values[0])
+        offset = take_offset(values[1], width)
+        operand = 0 if name == b"GET" else take_integer(values[2])
         if reads_only and name != b"GET":
             raise CommandFailed(_READS_ONLY)
         steps.append((name, signed, width, offset, operand, overflow))
-        at += words
     return steps
 
 

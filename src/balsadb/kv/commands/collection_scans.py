@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol.errors import INVALID_CURSOR, PATTERN_TOO_LONG, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.state.keyspace import Keyspace
@@ -22,12 +23,18 @@ COUNT_MAX: Final = 1_024
 _CURSOR_DIGITS_MAX: Final = 20
 
 
-def take_cursor(text: bytes) -> int:
-    """Parse a cursor."""
+def parse_cursor(text: bytes) -> int | None:
+    """Parse a cursor; None if it is invalid."""
     if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
-        raise CommandFailed(INVALID_CURSOR)
+        return None
     cursor = int(text or b"0")  # Redis reads an empty cursor as 0
-    if cursor > CURSOR_MAX:
+    return cursor if cursor <= CURSOR_MAX else None
+
+
+def take_cursor(text: bytes) -> int:
+    """Parse a cursor. Raises CommandFailed if it is invalid."""
+    cursor = parse_cursor(text)
+    if cursor is None:
         raise CommandFailed(INVALID_CURSOR)
     return cursor
 
@@ -35,28 +42,28 @@ def take_cursor(text: bytes) -> int:
 class ScanOptions:
     """The options that follow the cursor."""
 
-    __slots__ = ("count", "glob", "no_values")
+    __slots__ = ("count", "glob", "no_values", "type_name")
 
-    def __init__(self, words: list[bytes], values: bool = False) -> None:
-        """With `values`, NOVALUES is accepted too."""
+    def __init__(self, words: list[bytes], values: bool = False, types: bool = False) -> None:
+        """With `values`, NOVALUES is accepted too, and with `types`, TYPE."""
         self.count, self.no_values = COUNT, False
-        pattern = b"*"
-        at = 0
-        while at < len(words):
-            option = words[at][:8].upper()
-            if values and option == b"NOVALUES":
-                self.no_values = True
-                at += 1
-                continue
-            if at + 1 == len(words) or option not in (b"COUNT", b"MATCH"):
-                raise CommandFailed(SYNTAX_ERROR)
+        self.type_name: bytes | None = None
+        pattern, counts = b"*", {b"MATCH": 1, b"COUNT": 1}
+        if values:
+            counts[b"NOVALUES"] = 0
+        if types:
+            counts[b"TYPE"] = 1
+        for option, given in each_option(words, counts):
             if option == b"MATCH":
-                pattern = words[at + 1]
+                pattern = given[0]
+            elif option == b"TYPE":
+                self.type_name = given[0][:8].lower()
+            elif option == b"NOVALUES":
+                self.no_values = True
             else:
-                self.count = take_integer(words[at + 1])
+                self.count = take_integer(given[0])
                 if self.count < 1:
                     raise CommandFailed(SYNTAX_ERROR)
-            at += 2
         if len(pattern) > PATTERN_BYTES_MAX:
             raise CommandFailed(PATTERN_TOO_LONG)
         self.glob = Glob(pattern)

@@ -6,10 +6,11 @@ from typing import Final
 
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.errors import unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
@@ -31,16 +32,12 @@ _SAME: Final = ErrorReply(b"ERR source and destination objects are the same")
 )
 def copy(space: Keyspace, argv: list[bytes]) -> Reply:
     """Copy a key with its expiry time; return 1 if it was copied."""
-    database, replace, at = space.database, False, 3
-    while at < len(argv):
-        if argv[at].upper() == b"REPLACE":
-            replace = True
-            at += 1
-        elif argv[at].upper() == b"DB" and at + 1 < len(argv):
-            database = database_number(argv[at + 1])
-            at += 2
+    database, replace = space.database, False
+    for option, values in each_option(argv[3:], {b"DB": 1, b"REPLACE": 0}):
+        if option == b"DB":
+            database = database_number(values[0])
         else:
-            return SYNTAX_ERROR
+            replace = True
     if database == space.database and argv[1] == argv[2]:
         return _SAME
     if not copy_key(space, argv[1], argv[2], database, replace):

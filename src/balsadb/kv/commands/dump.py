@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
@@ -133,21 +134,14 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _options(argv: list[bytes]) -> set[bytes]:
     found: set[bytes] = set()
-    at = 4
-    while at < len(argv):
-        word = argv[at].upper()
-        if word == b"IDLETIME" and at + 1 < len(argv) and b"FREQ" not in found:
-            if take_integer(argv[at + 1]) < 0:
-                raise CommandFailed(_BAD_IDLE_TIME)
-            at += 1
-        elif word == b"FREQ" and at + 1 < len(argv) and b"IDLETIME" not in found:
-            if not 0 <= take_integer(argv[at + 1]) <= _FREQUENCY_MAX:
-                raise CommandFailed(_BAD_FREQUENCY)
-            at += 1
-        elif word not in (b"REPLACE", b"ABSTTL"):
+    for option, values in each_option(argv[4:], {b"REPLACE": 0, b"ABSTTL": 0, b"IDLETIME": 1, b"FREQ": 1}):
+        found.add(option)
+        if {b"IDLETIME", b"FREQ"} <= found:
             raise CommandFailed(SYNTAX_ERROR)
-        found.add(word)
-        at += 1
+        if option == b"IDLETIME" and take_integer(values[0]) < 0:
+            raise CommandFailed(_BAD_IDLE_TIME)
+        if option == b"FREQ" and not 0 <= take_integer(values[0]) <= _FREQUENCY_MAX:
+            raise CommandFailed(_BAD_FREQUENCY)
     return found
 
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sorted_sets import find, store, zadd
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, shown
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
@@ -37,6 +38,16 @@ _BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
 _ANY_ALONE: Final = ErrorReply(b"ERR the ANY argument requires COUNT argument")
 _DISTANCE_ITEMS: Final = 8
 """The cost of computing one distance in a script, in items visited."""
+_OPTIONS: Final = {
+    b"WITHDIST": 0,
+    b"WITHHASH": 0,
+    b"WITHCOORD": 0,
+    b"ANY": 0,
+    b"ASC": 0,
+    b"DESC": 0,
+    b"COUNT": 1,
+}
+_WHERE_OPTIONS: Final = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BYBOX": 3}
 _METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 
 
@@ -166,43 +177,37 @@ class _Search:
 
     def read_options(self, words: list[bytes], where: bool, may_store: bool) -> None:
         """Parse the options. With `where` they include the center and the shape, as in GEOSEARCH."""
-        at, by = 0, b""
-        while at < len(words):
-            word, left = words[at].upper(), len(words) - at - 1
-            match word:
+        counts = {**_OPTIONS, **_WHERE_OPTIONS} if where else dict(_OPTIONS)
+        if may_store:
+            counts |= {b"STOREDIST": 0} if where else {b"STORE": 1, b"STOREDIST": 1}
+        by = b""
+        for option, values in each_option(words, counts):
+            match option:
                 case b"WITHDIST" | b"WITHHASH" | b"WITHCOORD":
-                    self.told.add(word)
+                    self.told.add(option)
                 case b"ANY":
                     self.any = True
                 case b"ASC" | b"DESC":
-                    self.order = word
-                case b"COUNT" if left:
-                    self.count = take_integer(words[at + 1])
+                    self.order = option
+                case b"COUNT":
+                    self.count = take_integer(values[0])
                     if self.count <= 0:
                         raise CommandFailed(_BAD_COUNT)
-                    at += 1
-                case b"STORE" | b"STOREDIST" if left and may_store and not where and self.target is None:
-                    self.target, self.by_distance = words[at + 1], word == b"STOREDIST"
-                    at += 1
-                case b"STOREDIST" if where and may_store:
+                case b"STOREDIST" if where:
                     self.by_distance = True
-                case b"FROMMEMBER" if left and where and by != b"FROMLONLAT":
-                    self.around_member(words[at + 1])
-                    by = word
-                    at += 1
-                case b"FROMLONLAT" if left >= 2 and where and by != b"FROMMEMBER":
-                    self.middle = _take_place(words[at + 1], words[at + 2])
-                    by = word
-                    at += 2
-                case b"BYRADIUS" if left >= 2 and where and len(self.sides) < 2:
-                    self.within(words[at + 1], words[at + 2])
-                    at += 2
-                case b"BYBOX" if left >= 3 and where and len(self.sides) != 1:
-                    self.within_box(words[at + 1], words[at + 2], words[at + 3])
-                    at += 3
+                case b"STORE" | b"STOREDIST" if self.target is None:
+                    self.target, self.by_distance = values[0], option == b"STOREDIST"
+                case b"FROMMEMBER" if by != b"FROMLONLAT":
+                    self.around_member(values[0])
+                    by = option
+                case b"FROMLONLAT" if by != b"FROMMEMBER":
+                    self.middle, by = _take_place(*values), option
+                case b"BYRADIUS" if len(self.sides) < 2:
+                    self.within(*values)
+                case b"BYBOX" if len(self.sides) != 1:
+                    self.within_box(*values)
                 case _:
-                    raise CommandFailed(SYNTAX_ERROR)
-            at += 1
+                    raise CommandFailed(SYNTAX_ERROR)  # it conflicts with an earlier option
         self._check(where)
 
     def _check(self, where: bool) -> None:

@@ -8,22 +8,21 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.collection_scans import ScanOptions, parse_cursor, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.errors import INVALID_CURSOR, NOT_AN_INTEGER, PATTERN_TOO_LONG, SYNTAX_ERROR
+from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.scan_cursors import CURSOR_MAX
 
 _generic = Family("generic", level=PLAIN)
 
-SCAN_KEYS: Final = 10
-"""The default COUNT of SCAN."""
+_RANDOM_CHOICES: Final = 10
+"""RANDOMKEY picks one of this many keys after its random point."""
 SCAN_KEYS_MAX: Final = 512
 """The most keys that one SCAN visits, whatever its COUNT: about a millisecond of work."""
 KEYS_BYTES_MAX: Final = 1 << 20
@@ -41,7 +40,6 @@ prefix."""
 _TOO_MANY: Final = ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
 _KEYS_LOOKS: Final = 512
 """The fixed cost of KEYS in a script, in items: a slice also reads records past the last matching key."""
-_CURSOR_DIGITS_MAX: Final = 20
 
 
 @_generic.command(
@@ -56,32 +54,8 @@ _CURSOR_DIGITS_MAX: Final = 20
 )
 def scan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some keys, and a cursor for the call that returns the next ones; 0 begins and ends."""
-    cursor = _cursor(argv[1])
-    if cursor is None:
-        return INVALID_CURSOR
-    count, pattern = SCAN_KEYS, b"*"
-    kind: bytes | None = None
-    for at in range(2, len(argv), 2):
-        option, value = argv[at], argv[at + 1 : at + 2]
-        if not value:
-            return SYNTAX_ERROR
-        match option[:8].upper():
-            case b"COUNT":
-                number = integer(value[0])
-                if number is None:
-                    return NOT_AN_INTEGER
-                if number < 1:
-                    return SYNTAX_ERROR
-                count = number
-            case b"MATCH":
-                pattern = value[0]
-            case b"TYPE":
-                kind = value[0][:8].lower()
-            case _:
-                return SYNTAX_ERROR
-    if len(pattern) > PATTERN_BYTES_MAX:
-        return PATTERN_TOO_LONG
-    return _scan(space, cursor, min(count, SCAN_KEYS_MAX), Glob(pattern), kind)
+    cursor, options = take_cursor(argv[1]), ScanOptions(argv[2:], types=True)
+    return _scan(space, cursor, min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name)
 
 
 def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
@@ -102,13 +76,6 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     cell = space.records.peek(space.name(key))  # not counted as a keyspace hit
     return cell is not None and type_of(cell.value).text == kind
-
-
-def _cursor(text: bytes) -> int | None:
-    if (text and not text.isdigit()) or len(text) > _CURSOR_DIGITS_MAX:
-        return None
-    cursor = int(text or b"0")  # Redis reads an empty cursor as 0
-    return cursor if cursor <= CURSOR_MAX else None
 
 
 @_generic.command(
@@ -178,7 +145,7 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
             slices -= 1
             some, then, _ = space.slice(then, SCAN_KEYS_MAX)
             if some:
-                return some[chance % min(len(some), SCAN_KEYS)]
+                return some[chance % min(len(some), _RANDOM_CHOICES)]
     return None
 
 
@@ -190,7 +157,7 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     if len(argv) < 2 or len(argv[0]) > len(b"SCAN"):
         return None
     match argv[0].upper():
-        case b"SCAN" if (cursor := _cursor(argv[1])) is not None:
+        case b"SCAN" if (cursor := parse_cursor(argv[1])) is not None:
             start, count = space.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX
         case b"KEYS" if len(argv) == 2 and len(argv[1]) <= PATTERN_BYTES_MAX:
             start, count = Glob(argv[1]).prefix, KEYS_MAX

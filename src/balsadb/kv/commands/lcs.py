@@ -11,7 +11,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
@@ -45,16 +45,13 @@ def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
     assert isinstance(one, bytes)
     assert isinstance(other, bytes)
     options: set[bytes] = set()
-    least, at = 0, 3
-    while at < len(argv):
-        word = argv[at].upper()
-        if word == b"MINMATCHLEN" and at + 1 < len(argv):
-            least = take_integer(argv[at + 1])
-            at += 1
-        elif word not in (b"IDX", b"LEN", b"WITHMATCHLEN"):
-            return SYNTAX_ERROR
-        options.add(word)
-        at += 1
+    least = 0
+    for option, values in each_option(
+        argv[3:], {b"LEN": 0, b"IDX": 0, b"MINMATCHLEN": 1, b"WITHMATCHLEN": 0}
+    ):
+        options.add(option)
+        if option == b"MINMATCHLEN":
+            least = take_integer(values[0])
     if {b"LEN", b"IDX"} <= options:
         return _BOTH
     if max(len(one), len(other)) > LENGTH_MAX:

@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
@@ -485,20 +486,15 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
 def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the position of one or more matches of an element."""
     rank, count, passed = 1, -1, 0
-    for at in range(3, len(argv), 2):
-        if at + 1 == len(argv):
-            return SYNTAX_ERROR
-        match argv[at].upper():
-            case b"RANK":
-                rank = take_negatable(argv[at + 1])
-                if not rank:
-                    return _ZERO_RANK
-            case b"COUNT":
-                count = take_count(argv[at + 1], _NEGATIVE_COUNT)
-            case b"MAXLEN":
-                passed = take_count(argv[at + 1], _NEGATIVE_MAXLEN)
-            case _:
-                return SYNTAX_ERROR
+    for option, values in each_option(argv[3:], {b"RANK": 1, b"COUNT": 1, b"MAXLEN": 1}):
+        if option == b"RANK":
+            rank = take_negatable(values[0])
+            if not rank:
+                return _ZERO_RANK
+        elif option == b"COUNT":
+            count = take_count(values[0], _NEGATIVE_COUNT)
+        else:
+            passed = take_count(values[0], _NEGATIVE_MAXLEN)
     tree = find(space, argv[1])
     found: list[int] = []
     if tree is not None:

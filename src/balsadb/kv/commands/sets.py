@@ -9,6 +9,7 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.operands import Operand, find_operands
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
@@ -310,10 +311,8 @@ def take_keys(argv: list[bytes]) -> list[bytes]:
 def take_limit(argv: list[bytes], start: int) -> int:
     """Parse the LIMIT of SINTERCARD or ZINTERCARD from `start` on; 0 means none."""
     limit = 0
-    for at in range(start, len(argv), 2):
-        if argv[at].upper() != b"LIMIT" or at + 1 == len(argv):
-            raise CommandFailed(SYNTAX_ERROR)
-        limit = take_count(argv[at + 1], _NEGATIVE_LIMIT)
+    for _, values in each_option(argv[start:], {b"LIMIT": 1}):
+        limit = take_count(values[0], _NEGATIVE_LIMIT)
     return limit
 
 

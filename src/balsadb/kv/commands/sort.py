@@ -9,8 +9,9 @@ from typing import Final, TypeAlias
 from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE, CommandFailed, check_items
+from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed, check_items
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
@@ -21,6 +22,7 @@ from balsadb.kv.types.sorted_sets import SortedSet
 
 _sorting = Family("generic", "dangerous")
 
+_OPTIONS: Final = {b"ASC": 0, b"DESC": 0, b"ALPHA": 0, b"LIMIT": 2, b"BY": 1, b"GET": 1}
 _NO_NUMBER: Final = ErrorReply(b"ERR One or more scores can't be converted into double")
 
 
@@ -83,34 +85,23 @@ class _Order:
         """The destination key of STORE."""
         self.start, self.count = 0, -1
         self.backwards = self.alpha = False
-        at = 0
-        while at < len(words):
-            left = len(words) - at - 1
-            match words[at].upper():
-                case b"ASC":
-                    self.backwards = False
-                case b"DESC":
-                    self.backwards = True
+        for option, values in each_option(words, {**_OPTIONS, b"STORE": 1} if may_store else _OPTIONS):
+            match option:
+                case b"ASC" | b"DESC":
+                    self.backwards = option == b"DESC"
                 case b"ALPHA":
                     self.alpha = True
-                case b"LIMIT" if left >= 2:
-                    self.start, self.count = take_integer(words[at + 1]), take_integer(words[at + 2])
-                    at += 2
-                case b"BY" if left:
-                    self.by = words[at + 1]
+                case b"LIMIT":
+                    self.start, self.count = take_integer(values[0]), take_integer(values[1])
+                case b"BY":
+                    self.by = values[0]
                     if b"*" in self.by:
-                        _check_right(space, b"BY")
-                    at += 1
-                case b"GET" if left:
-                    _check_right(space, b"GET")
-                    self.gets.append(words[at + 1])
-                    at += 1
-                case b"STORE" if left and may_store:
-                    self.target = words[at + 1]
-                    at += 1
-                case _:
-                    raise CommandFailed(SYNTAX_ERROR)
-            at += 1
+                        _check_permission(space, b"BY")
+                case b"GET":
+                    _check_permission(space, b"GET")
+                    self.gets.append(values[0])
+                case b"STORE":
+                    self.target = values[0]
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
         """Return the elements sorted."""
@@ -152,7 +143,7 @@ def _number(text: bytes) -> float:
     return number
 
 
-def _check_right(space: Keyspace, option: bytes) -> None:
+def _check_permission(space: Keyspace, option: bytes) -> None:
     """Raise unless the user may read all keys, since a BY or GET pattern can name any key."""
     if space.caller is not None and not space.caller.reads_all_keys:
         raise CommandFailed(

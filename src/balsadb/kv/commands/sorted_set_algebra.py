@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.operands import Operand, find_operands
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sets import take_limit, without
 from balsadb.kv.commands.sorted_sets import reply_scored, store
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
@@ -131,24 +132,17 @@ def _combine(
     inputs = _inputs(space, keys)
     with_scores = False
     aggregate: _Aggregate = _add
-    place = 0
-    while place < len(words):
-        match words[place].upper():
-            case b"WEIGHTS" if command != b"ZDIFF" and place + number < len(words):
-                for one, word in zip(inputs, words[place + 1 :], strict=False):
-                    one.weight = take_score(word, _BAD_WEIGHT)
-                place += number
-            case b"AGGREGATE" if command != b"ZDIFF" and place + 1 < len(words):
-                found = _AGGREGATES.get(words[place + 1].upper())
-                if found is None:
-                    raise CommandFailed(SYNTAX_ERROR)
-                aggregate = found
-                place += 1
-            case b"WITHSCORES" if not storing:
-                with_scores = True
-            case _:
-                raise CommandFailed(SYNTAX_ERROR)
-        place += 1
+    counts = {} if command == b"ZDIFF" else {b"WEIGHTS": number, b"AGGREGATE": 1}
+    for option, values in each_option(words, counts if storing else {**counts, b"WITHSCORES": 0}):
+        if option == b"WEIGHTS":
+            for one, word in zip(inputs, values, strict=True):
+                one.weight = take_score(word, _BAD_WEIGHT)
+        elif option == b"WITHSCORES":
+            with_scores = True
+        elif values[0].upper() in _AGGREGATES:
+            aggregate = _AGGREGATES[values[0].upper()]
+        else:
+            raise CommandFailed(SYNTAX_ERROR)
     looked = sum(map(len, inputs)) if command == b"ZUNION" else min(map(len, inputs))
     check_items(len(inputs[0]) if command == b"ZDIFF" else looked, name.upper(), b"smaller sets")
     members = _HOW[command](inputs, aggregate)

@@ -11,6 +11,7 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.lists import take_mpop
 from balsadb.kv.commands.notifications import notify_stored
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items, Members, Positions
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
@@ -35,6 +36,8 @@ _LIMIT_ALONE: Final = ErrorReply(
 )
 _SCORES_BYLEX: Final = ErrorReply(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 _OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"})
+_OLDER_RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2}
+_RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2, b"REV": 0, b"BYSCORE": 0, b"BYLEX": 0}
 
 
 def find(space: Keyspace, key: bytes) -> SortedSet | None:
@@ -278,22 +281,16 @@ class _Range:
         self.by, self.backwards = by, backwards
         self.offset, self.count = 0, -1
         self.with_scores = limited = False
-        at = 0
-        while at < len(words):
-            match words[at].upper():
-                case b"WITHSCORES":
-                    self.with_scores = True
-                case b"LIMIT" if at + 2 < len(words):
-                    self.offset, self.count = take_integer(words[at + 1]), take_integer(words[at + 2])
-                    limited = True
-                    at += 2
-                case b"REV" if not fixed:
-                    self.backwards = True
-                case b"BYSCORE" | b"BYLEX" if not fixed:
-                    self.by = words[at].upper()
-                case _:
-                    raise CommandFailed(SYNTAX_ERROR)
-            at += 1
+        for option, values in each_option(words, _OLDER_RANGE_OPTIONS if fixed else _RANGE_OPTIONS):
+            if option == b"WITHSCORES":
+                self.with_scores = True
+            elif option == b"LIMIT":
+                self.offset, self.count = take_integer(values[0]), take_integer(values[1])
+                limited = True
+            elif option == b"REV":
+                self.backwards = True
+            else:
+                self.by = option
         self.by = b"" if self.by == b"RANK" else self.by
         if limited and not self.by:
             raise CommandFailed(_LIMIT_ALONE)

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
 from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.stream_reading import no_group, see_consumer
 from balsadb.kv.commands.streams import find, own, take_id, take_interval
@@ -40,6 +41,9 @@ _NO_KEY: Final = ErrorReply(
     b"MKSTREAM option to create an empty stream automatically."
 )
 _BUSY: Final = ErrorReply(b"BUSYGROUP Consumer Group name already exists")
+_BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
+_BAD_OPTION: Final = b"ERR unknown subcommand or wrong number of arguments for '%b'. Try XGROUP HELP."
+_CLAIM_OPTIONS: Final = {b"FORCE": 0, b"JUSTID": 0, b"IDLE": 1, b"TIME": 1, b"RETRYCOUNT": 1, b"LASTID": 1}
 
 _SLOW: Final = "stream slow"
 _CHANGE: Final = "write stream slow"
@@ -82,21 +86,15 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     key, wanted = argv[2], argv[3]
     make, read = False, -1
     if name in (b"CREATE", b"SETID"):
-        at = 5
-        while at < len(argv):
-            if name == b"CREATE" and argv[at].upper() == b"MKSTREAM":
+        counts = {b"ENTRIESREAD": 1, b"MKSTREAM": 0} if name == b"CREATE" else {b"ENTRIESREAD": 1}
+        unknown = ErrorReply(_BAD_OPTION % shown(argv[1]))
+        for option, values in each_option(argv[5:], counts, lambda _: unknown):
+            if option == b"MKSTREAM":
                 make = True
-                at += 1
-            elif argv[at].upper() == b"ENTRIESREAD" and at + 1 < len(argv):
-                read = take_integer(argv[at + 1])
+            else:
+                read = take_integer(values[0])
                 if read < -1:
                     return ErrorReply(b"ERR value for ENTRIESREAD must be positive or -1")
-                at += 2
-            else:
-                return ErrorReply(
-                    b"ERR unknown subcommand or wrong number of arguments for '%b'. Try XGROUP HELP."
-                    % shown(argv[1])
-                )
     former = find(space, key)
     if former is None and not make:
         return _NO_KEY
@@ -249,32 +247,20 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         at += 1
     now_ms = space.log_time_ms
     delivered_ms, times, force, just_id, last = now_ms, -1, False, False, FIRST
-    while at < len(argv):
-        option = argv[at].upper()
-        if option in (b"FORCE", b"JUSTID"):
-            force, just_id = force or option == b"FORCE", just_id or option == b"JUSTID"
-            at += 1
-            continue
-        if at + 1 == len(argv):
-            return ErrorReply(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
-        match option:
-            case b"IDLE":
-                delivered_ms = now_ms - take_integer(
-                    argv[at + 1], ErrorReply(b"ERR Invalid IDLE option argument for XCLAIM")
-                )
-            case b"TIME":
-                delivered_ms = space.ahead_ms + take_integer(
-                    argv[at + 1], ErrorReply(b"ERR Invalid TIME option argument for XCLAIM")
-                )
-            case b"RETRYCOUNT":
-                times = take_count(
-                    argv[at + 1], ErrorReply(b"ERR Invalid RETRYCOUNT option argument for XCLAIM")
-                )
-            case b"LASTID":
-                last = take_id(argv[at + 1])
-            case _:
-                return ErrorReply(b"ERR Unrecognized XCLAIM option '%b'" % argv[at][:128])
-        at += 2
+    for option, values in each_option(argv[at:], _CLAIM_OPTIONS, _unknown_claim_option):
+        invalid = ErrorReply(b"ERR Invalid %b option argument for XCLAIM" % option)
+        if option == b"FORCE":
+            force = True
+        elif option == b"JUSTID":
+            just_id = True
+        elif option == b"IDLE":
+            delivered_ms = now_ms - take_integer(values[0], invalid)
+        elif option == b"TIME":
+            delivered_ms = space.ahead_ms + take_integer(values[0], invalid)
+        elif option == b"RETRYCOUNT":
+            times = take_count(values[0], invalid)
+        else:
+            last = take_id(values[0])
     if not just_id:
         _check_claimed(space, argv[1], ids)
     space.spend(sum(len(word) for word in argv))
@@ -303,6 +289,10 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     return replies
 
 
+def _unknown_claim_option(option: bytes) -> ErrorReply:
+    return ErrorReply(b"ERR Unrecognized XCLAIM option '%b'" % option[:128])
+
+
 def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
     """Raise if the claimed entries would exceed the reply limit, before anything changes."""
     stream, size = find(space, key), 0
@@ -325,18 +315,14 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     """Claim the next idle pending entries as XCLAIM does, and return them with a cursor."""
     idle_ms = max(0, take_integer(argv[4], ErrorReply(b"ERR Invalid min-idle-time argument for XAUTOCLAIM")))
     bounds = take_interval(argv[5], b"+")
-    count, just_id, at = 100, False, 6
-    while at < len(argv):
-        if argv[at].upper() == b"COUNT" and at + 1 < len(argv):
-            count = take_integer(argv[at + 1], ErrorReply(b"ERR COUNT must be > 0"))
-            if not 0 < count <= ITEMS_MAX:
-                return ErrorReply(b"ERR COUNT must be > 0")
-            at += 2
-        elif argv[at].upper() == b"JUSTID":
+    count, just_id = 100, False
+    for option, values in each_option(argv[6:], {b"COUNT": 1, b"JUSTID": 0}):
+        if option == b"JUSTID":
             just_id = True
-            at += 1
         else:
-            return SYNTAX_ERROR
+            count = take_integer(values[0], _BAD_COUNT)
+            if not 0 < count <= ITEMS_MAX:
+                return _BAD_COUNT
     space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items, wrong_arity
 from balsadb.kv.protocol.limits import ITEMS_MAX
@@ -272,10 +273,8 @@ def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
 def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwards: bool) -> Reply:
     bounds = take_interval(first, last)
     count = ITEMS_MAX + 1
-    for at in range(4, len(argv), 2):
-        if at + 1 == len(argv) or argv[at].upper() != b"COUNT":
-            return SYNTAX_ERROR
-        count = max(0, take_integer(argv[at + 1]))
+    for _, values in each_option(argv[4:], {b"COUNT": 1}):
+        count = max(0, take_integer(values[0]))
     stream = find(space, argv[1])
     if stream is None:
         return []
@@ -311,16 +310,13 @@ def xrevrange(space: Keyspace, argv: list[bytes]) -> Reply:
 def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set the newest id of a stream."""
     id, added, deleted = take_id(argv[2]), -1, FIRST
-    for at in range(3, len(argv), 2):
-        option = argv[at].upper()
-        if at + 1 == len(argv) or option not in (b"ENTRIESADDED", b"MAXDELETEDID"):
-            return SYNTAX_ERROR
+    for option, values in each_option(argv[3:], {b"ENTRIESADDED": 1, b"MAXDELETEDID": 1}):
         if option == b"ENTRIESADDED":
-            added = take_integer(argv[at + 1])
+            added = take_integer(values[0])
             if added < 0:
                 return ErrorReply(b"ERR entries_added must be positive")
         else:
-            deleted = take_id(argv[at + 1])
+            deleted = take_id(values[0])
             if id < deleted:
                 return _DELETED_GREATER
     stream = find(space, argv[1])

@@ -1,0 +1,27 @@
+"""The parser for command options: keywords in any letter case, each with a fixed number of values."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.kv.protocol.reply import ErrorReply
+
+
+def each_option(
+    words: list[bytes], counts: dict[bytes, int], error: Callable[[bytes], ErrorReply] | None = None
+) -> Iterator[tuple[bytes, list[bytes]]]:
+    """Yield each option's name in upper case with its values. `counts` says how many values each one takes.
+
+    An unknown option, or one that lacks values, raises CommandFailed with a syntax error or `error(option)`.
+    That happens only when the caller gets to it, so the leftmost error wins, as in Redis.
+    """
+    at = 0
+    while at < len(words):
+        name = words[at][:NAME_BYTES_MAX].upper()
+        count = counts.get(name, -1)
+        if count < 0 or at + count >= len(words):
+            raise CommandFailed(SYNTAX_ERROR if error is None else error(words[at]))
+        yield name, words[at + 1 : at + 1 + count]
+        at += 1 + count
