@@ -137,7 +137,7 @@ def _missing_pages(space: Keyspace, names: list[bytes], argv: list[bytes]) -> li
 
 
 class _Missing(Exception):
-    """A record is not in memory."""
+    """A dry run has reached a record that is not cached."""
 
     def __init__(self, name: bytes) -> None:
         super().__init__(name)

@@ -133,6 +133,6 @@ ACL: Final = (
     sub("WHOAMI", 2, _OWN, "Return the name of the connection's user"),
 )
 
-_server.command("ACL", -2, "6.0.0", "", summary="Administer users and their rights", subcommands=ACL)
+_server.command("ACL", -2, "6.0.0", "", summary="Administer users and their permissions", subcommands=ACL)
 
 COMMANDS: Final = _server.commands

@@ -62,7 +62,7 @@ _connection.command(
     1,
     "6.2.0",
     "noscript loading stale fast no_auth allow_busy",
-    summary="Bring the connection back to how it began",
+    summary="Reset the connection to its initial state",
 )
 _connection.command(
     "SELECT",

@@ -70,7 +70,7 @@ def _add(space: Keyspace, key: bytes, amount: int) -> Reply:
 
 @_string.command("INCRBYFLOAT", 3, "2.6.0", "write denyoom fast", "1:RW access update", "key increment")
 def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a number that may have a fraction to that of a key and return it."""
+    """Add a floating-point number to a key and return the result."""
     key = argv[1]
     former = space.string(key)
     value = Fraction(0) if former is None else parse_float(former[0])

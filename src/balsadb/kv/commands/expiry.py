@@ -78,7 +78,7 @@ _generic.command(
     notes="It writes, because it changes when the key expires",
 )
 def getex(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the value of a key, and set or take away when it expires."""
+    """Return the value of a key, and set or remove its expiry time."""
     options = parse_options(argv[2:], setting=False)
     if isinstance(options, ErrorReply):
         return options
@@ -198,7 +198,7 @@ _generic.command(
 
 @_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key")
 def persist(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Let a key not expire; return 1 if it would have."""
+    """Remove a key's expiry time; return 1 if it had one."""
     record = space.get(argv[1])
     if record is None or not deadline_of(record):
         return 0

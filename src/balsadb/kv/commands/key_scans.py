@@ -90,7 +90,7 @@ def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     unlogged=True,
 )
 def keys(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return all keys that match a pattern; refused where it would look at too many."""
+    """Return all keys that match a pattern; refused if it would scan too many."""
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
@@ -113,7 +113,7 @@ _generic.command(
     1,
     "1.0.0",
     "readonly",
-    summary="Return some key, not every one equally often; nil when there is none",
+    summary="Return a random key, not uniformly chosen; nil when there is none",
     tips="request_policy:all_shards nondeterministic_output",
 )
 
@@ -122,7 +122,7 @@ _generic.command(
     "RAFT.RANDOMKEY", 2, "0.1.0", "readonly no_multi", "", "chance", group="raft", unlogged=True
 )
 def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Internal: return the key at or behind a place drawn by the node."""
+    """Internal: return a key at or after a random point chosen by the node."""
     # The 8 bytes of chance say where between the first and the last key to look.
     chance = int.from_bytes(argv[1][:8], "big")
     some, then, _ = space.slice(b"", RANDOM_ALL_MAX)

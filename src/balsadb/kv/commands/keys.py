@@ -87,7 +87,7 @@ def type_of(value: Value) -> Status:
 
 @_generic.command("RENAME", 3, "1.0.0", "write", "1:RW access delete; 2:OW update", "key newkey")
 def rename(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Give a key another name, whose former value is lost."""
+    """Rename a key, overwriting the destination."""
     # The key keeps its deadline.
     refusal = _move(space, argv[1], argv[2])
     return OK if refusal is None else refusal
@@ -95,7 +95,7 @@ def rename(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_generic.command("RENAMENX", 3, "1.0.0", "write fast", "1:RW access delete; 2:OW insert", "key newkey")
 def renamenx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Give a key another name unless there is such a key."""
+    """Rename a key unless the destination exists."""
     if space.header(argv[1]) is None:
         return NO_SUCH_KEY
     if space.header(argv[2]) is not None:

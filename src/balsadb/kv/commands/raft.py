@@ -36,7 +36,7 @@ RAFT: Final = (
 
 
 _raft.command(
-    "RAFT", -2, "0.1.0", "", summary="Look at consensus and administer the cluster", subcommands=RAFT
+    "RAFT", -2, "0.1.0", "", summary="Inspect consensus and administer the cluster", subcommands=RAFT
 )
 
 

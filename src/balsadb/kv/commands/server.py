@@ -86,7 +86,7 @@ _server.command(
     -2,
     "2.2.12",
     "",
-    summary="Say which commands took long at this node",
+    summary="Report the slow commands of this node",
     level=UNSHARED,
     subcommands=SLOWLOG,
 )
@@ -95,7 +95,7 @@ _server.command(
     -2,
     "2.8.13",
     "",
-    summary="Say when commands and the disk took long at this node",
+    summary="Report latency spikes of commands and the disk on this node",
     level=UNSHARED,
     subcommands=LATENCY,
 )

@@ -1,4 +1,4 @@
-"""What the table knows about a command."""
+"""The types of the command table's entries."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 Handler: TypeAlias = Callable[[Keyspace, list[bytes]], Reply]
-"""Runs one command whose arity fits. Makes all its changes or, on a refusal, none (rule S4), which it returns
-or raises as `CommandFailed`; it raises nothing else."""
+"""Runs one command whose arity has been checked. It makes all its changes or none (rule S4). It fails by
+returning an error reply or raising `CommandFailed`, and raises nothing else."""
 CATEGORIES: Final = tuple(
     b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
     b"slow blocking dangerous connection transaction scripting".split()
@@ -31,7 +31,7 @@ class Kind(IntEnum):
     WRITE = 2
     """By the state machine when the command's entry is applied."""
     LOCAL = 3
-    """By the node that got it, about itself or the connection; never in the log."""
+    """By the node that received it, about itself or the connection; never in the log."""
     TRANSACTION = 4
     """By the connection's queue: MULTI, EXEC, DISCARD."""
 
@@ -43,14 +43,14 @@ class Subcommand:
     name: bytes
     """In upper case, without the container's name."""
     arity: int
-    """Counts the words of container and subcommand; negative means "at least"."""
+    """The number of arguments, including both names; negative means "at least"."""
     summary: bytes
     flags: tuple[bytes, ...] = ()
     categories: tuple[bytes, ...] = (b"slow",)
     level: int = PLAIN
-    """As that of a command."""
+    """The feature level that introduced it (`kv.protocol.features`)."""
     syntax: bytes = b""
-    """Its arguments, where a state machine runs it."""
+    """Its arguments as the documentation shows them; given only if the state machine runs it."""
 
 
 @dataclass(eq=False)
@@ -60,11 +60,11 @@ class Command:
     name: bytes
     """In upper case. Names with a dot are internal: COMMAND does not list them."""
     arity: int
-    """Number of words with the name itself; negative means "at least"."""
+    """The number of arguments, including the name; negative means "at least"."""
     flags: tuple[bytes, ...]
     """In the order in which Redis lists them."""
     first_key: int
-    """Position of the first key among the words; 0 when there are no keys."""
+    """Index of the first key in the argument vector; 0 if there are no keys."""
     last_key: int
     """Position of the last key; negative counts from the end."""
     step: int
@@ -76,7 +76,7 @@ class Command:
     """What it does, in one line."""
     group: bytes
     since: bytes
-    """Version of Redis that had it first; of BalsaDB for our own."""
+    """The Redis version that introduced it, or the BalsaDB version for our own commands."""
     categories: tuple[bytes, ...]
     """ACL categories without their `@`."""
     tips: tuple[bytes, ...]
@@ -96,6 +96,6 @@ class Command:
     """What to load into the cache before it runs."""
 
     def check_arity(self, argc: int) -> bool:
-        """Tell whether `argc` words, the name among them, suit this command."""
+        """Tell whether an argument vector of length `argc` has a valid arity."""
         arity = self.arity
         return argc == arity if arity >= 0 else argc >= -arity
