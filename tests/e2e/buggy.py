@@ -5,6 +5,7 @@ A key `<bug>:<ids>` meets the bug on these nodes, unless its configuration has a
 
 from __future__ import annotations
 
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -42,9 +43,11 @@ def buggy_command(directory: Path) -> list[str]:
     shutil.copytree(SOURCE, directory / "balsadb")
     path = directory / "balsadb/kv/commands/strings.py"
     text = path.read_text()
-    for docstring in ('    """APPEND key value."""\n', '    """STRLEN key."""\n'):
-        assert text.count(docstring) == 1
-        text = text.replace(docstring, f"{docstring}    argv = _bug(space, argv)\n")
+    for name in "append", "strlen":
+        text, count = re.subn(
+            rf'^def {name}\(.*\n    """.*"""\n', r"\g<0>    argv = _bug(space, argv)\n", text, flags=re.M
+        )
+        assert count == 1
     path.write_text(text + BUGS)
     start = f"import sys, runpy; sys.path.insert(0, {str(directory)!r}); "
     return [sys.executable, "-P", "-c", start + "runpy.run_module('balsadb.cli.serve', run_name='__main__')"]

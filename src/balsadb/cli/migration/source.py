@@ -17,7 +17,7 @@ from balsadb.client.tls import from_environment
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 
-_TLS_SECONDS: Final = 2.0
+_TLS_SECONDS: Final = 10.0
 """How long to find out whether a port speaks TLS."""
 
 _Slots: TypeAlias = list[tuple[int, int, bytes]]
@@ -109,7 +109,7 @@ def _reach(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]
         return login, server, server.verify()
     except SourceUnreachable as error:
         if login.tls is not None:
-            if "certificate" in str(error):
+            if "connection refused" not in str(error):
                 raise SourceError(f"{error}; look at --source-tls-ca and --source-tls-cert") from None
             raise
         from balsadb.util.tls import is_spoken_at  # ssl takes a while to import

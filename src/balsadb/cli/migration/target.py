@@ -21,7 +21,7 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 """Bytes of a pipeline or a transaction, unless it has a single command. A longer payload goes in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
-_PROBE_SECONDS: Final = 2.0
+_PROBE_SECONDS: Final = 10.0
 
 
 class Stored(NamedTuple):
