@@ -19,7 +19,7 @@ from balsadb.kv.apply.prefetch import Needs
 from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.headers import is_header
-from balsadb.kv.store.records import Record
+from balsadb.kv.store.records import VALUE, Record
 from balsadb.raft.entry import payload_of
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.limits import ReplicaOptions
@@ -118,7 +118,7 @@ class Prefetcher:
                 self._index = self._first_index + served - 1
         for record in records:
             if record is not None and not is_header(record):
-                self._bytes += len(record[0])
+                self._bytes += len(record[VALUE])
 
     def serve_entries(self, entries: deque[Entry], is_risky: Callable[[Index], bool]) -> bool:
         """Prefetch the keys of the next entries. Return True if the first entry may be applied now.

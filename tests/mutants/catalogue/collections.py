@@ -45,7 +45,7 @@ COLLECTIONS = (
         "a patch counts although its page was written later",
         "C1",
         "kv/store/test_patches.py::test_pages_come_back_from_the_disk_as_they_are_in_memory",
-        ("kv.store.patches:_patched", "patch[1] <= record[1]", "False"),
+        ("kv.store.patches:_patched", "patch[INDEX] <= record[INDEX]", "False"),
     ),
     scripted(
         "a copy of a page is written as a patch of nothing",

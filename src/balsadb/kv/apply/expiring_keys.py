@@ -11,7 +11,7 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
-from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.store.records import VALUE, Record, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
 
 
@@ -50,7 +50,9 @@ class ExpiringKeys:
         if cell is not None and database is not None:
             space.select(database)
             header = cell.record()
-            if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(header[0], Collection):
+            if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
+                header[VALUE], Collection
+            ):
                 self._look_at_fields(name, now_ms)
             space.select(0)
 

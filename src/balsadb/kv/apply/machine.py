@@ -52,7 +52,7 @@ from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_pref
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
-from balsadb.kv.store.records import Record
+from balsadb.kv.store.records import VALUE, Record
 
 _READS: Final = READS  # an imported name is looked up each time, compiled or not
 _ROBUST: Final = ROBUST
@@ -107,7 +107,7 @@ def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[by
 
 def _plain(record: Record) -> tuple[object, ...]:
     """Return a record in the form that the digest hashes."""
-    return (record[0].encode(), *record[1:], True) if isinstance(record[0], Page) else record
+    return (record[VALUE].encode(), *record[1:], True) if isinstance(record[VALUE], Page) else record
 
 
 class StateMachine:
@@ -512,10 +512,10 @@ class StateMachine:
         if is_followed(name):
             return ANY_KIND, ALL_SERVED
         record = self.store.get(name)
-        if record is None or not isinstance(record[0], Collection):
+        if record is None or not isinstance(record[VALUE], Collection):
             return 0, 0
-        kind = record[0].kind
-        return kind, record[0].count if kind in (LIST, SORTED_SET) else ALL_SERVED
+        kind = record[VALUE].kind
+        return kind, record[VALUE].count if kind in (LIST, SORTED_SET) else ALL_SERVED
 
     def has_followed(self, index: int) -> bool:
         """Tell whether `keep_changes` has returned all changes after `index`."""

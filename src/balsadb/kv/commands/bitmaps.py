@@ -14,6 +14,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.records import VALUE
 
 _bitmap = Family("bitmap")
 
@@ -46,12 +47,12 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
     if bit not in (0, 1):
         return _BAD_BIT
     former = space.string(argv[1])
-    value = bytearray(b"" if former is None else former[0])
+    value = bytearray(b"" if former is None else former[VALUE])
     place, mask = offset >> 3, 0x80 >> (offset & 7)
     if place >= len(value):
         value.extend(bytes(place + 1 - len(value)))
     old = int(value[place] & mask > 0)
-    if former is not None and old == bit and len(value) == len(former[0]):
+    if former is not None and old == bit and len(value) == len(former[VALUE]):
         space.notify(events.STRING, b"setbit", argv[1])
         return old
     value[place] = value[place] | mask if bit else value[place] & ~mask
@@ -215,7 +216,7 @@ def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
 def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     steps = _steps(argv, reads_only)
     former = space.string(argv[1])
-    value = b"" if former is None else former[0]
+    value = b"" if former is None else former[VALUE]
     # Like Redis, grow the string for all writes first, even for those that then fail on overflow.
     size = max(
         [(offset + width + 7) >> 3 for name, _, width, offset, _, _ in steps if name != b"GET"], default=0
@@ -241,7 +242,7 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
         whole = int.from_bytes(value, "big") + (change << 8 * len(value) - end)
         value = whole.to_bytes(len(value), "big")
         replies.append(old if name == b"SET" else new)
-    if size and (former is None or value != former[0]):
+    if size and (former is None or value != former[VALUE]):
         refusal = space.update(argv[1], value, former)
         if refusal is not None:
             return refusal

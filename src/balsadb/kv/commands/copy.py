@@ -16,6 +16,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection
+from balsadb.kv.store.records import VALUE
 
 _generic = Family("generic")
 
@@ -87,7 +88,7 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
         return None
     if name != b"ENCODING":
         return int(name == b"REFCOUNT")
-    value = record[0]
+    value = record[VALUE]
     if isinstance(value, Collection):
         return _ENCODINGS[value.kind][value.count > _SMALL_ITEMS]
     assert isinstance(value, bytes)

@@ -14,6 +14,7 @@ from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.records import VALUE
 
 _string = Family("string", level=PLAIN)
 
@@ -58,7 +59,7 @@ def decrby(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _add(space: Keyspace, key: bytes, amount: int) -> Reply:
     former = space.string(key)
-    value = 0 if former is None else integer(former[0])
+    value = 0 if former is None else integer(former[VALUE])
     if value is None:
         return NOT_AN_INTEGER
     value += amount
@@ -73,7 +74,7 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add a floating-point number to a key and return the result."""
     key = argv[1]
     former = space.string(key)
-    value = Fraction(0) if former is None else parse_float(former[0])
+    value = Fraction(0) if former is None else parse_float(former[VALUE])
     amount = parse_float(argv[2])
     if value is None or amount is None:
         return NOT_A_FLOAT

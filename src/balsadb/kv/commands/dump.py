@@ -18,19 +18,13 @@ from balsadb.kv.rdb.loading import load_payload
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Value
+from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
 from balsadb.kv.types.sorted_sets import TREES, SortedSet
 from balsadb.kv.types.streams import (
-    CONSUMERS,
-    DELIVERED,
     FIRST,
     LAST,
-    NAME,
-    PENDING,
-    READ,
-    SEEN,
-    WHO,
     Stream,
     begin,
 )
@@ -49,7 +43,7 @@ _FREQUENCY_MAX: Final = 255
 def dump_(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return a value in the format of Redis, for RESTORE."""
     record = space.get(argv[1])
-    return None if record is None else dump(_content(space, record[0]))
+    return None if record is None else dump(_content(space, record[VALUE]))
 
 
 def _content(space: Keyspace, value: Value) -> Content:
@@ -82,16 +76,16 @@ def stream_content(
 ) -> Entries:
     """Return a stream's entries and consumer groups; `items` reads one of its trees."""
     content = Entries(items(stream.entries), stream.last, stream.deleted, stream.added)
-    for plain in stream.groups:
-        group = stream.find_group(plain[NAME])
+    for name in stream.group_names:
+        group = stream.find_group(name)
         assert group is not None
-        found = ReadingGroup(plain[NAME], plain[DELIVERED], plain[READ])
+        found = ReadingGroup(group.name, group.delivered, group.entries_read)
         for id, (_, delivered_ms, times) in items(group.pending):
             found.pending[id] = delivered_ms - space.ahead_ms, times
-        for plain_consumer in plain[CONSUMERS]:
-            ids = group.of_consumer(plain_consumer[WHO], FIRST, LAST, plain_consumer[PENDING])
-            seen_ms = plain_consumer[SEEN] - space.ahead_ms
-            found.consumers.append(Consumer(plain_consumer[WHO], seen_ms, -1, ids))
+        for consumer in group.consumers:
+            ids = group.of_consumer(consumer.name, FIRST, LAST, consumer.pending_count)
+            seen_ms = consumer.seen_ms - space.ahead_ms
+            found.consumers.append(Consumer(consumer.name, seen_ms, -1, ids))
         content.groups.append(found)
     return content
 
@@ -176,7 +170,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
     if deadline:
         record = space.get(key)
         assert record is not None
-        space.replace(key, record[0], deadline, record)
+        space.replace(key, record[VALUE], deadline, record)
 
 
 def _size(content: Content) -> int:
@@ -215,7 +209,7 @@ def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:
         for consumer in found.consumers:
             active_ms = -1 if consumer.active_ms < 0 else consumer.active_ms + ahead_ms
             times = [(id, found.pending[id][0] + ahead_ms, found.pending[id][1]) for id in consumer.pending]
-            group.take_over([consumer.name, consumer.seen_ms + ahead_ms, active_ms, 0], times)
+            group.restore_consumer(consumer.name, consumer.seen_ms + ahead_ms, active_ms, times)
     collection.measure()
 
 

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import fits, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.records import deadline_of
+from balsadb.kv.store.records import VALUE, deadline_of
 
 _generic = Family("generic", level=PLAIN)
 
@@ -90,14 +90,14 @@ def getex(space: Keyspace, argv: list[bytes]) -> Reply:
     if isinstance(deadline, ErrorReply):
         return deadline
     if deadline or (options.persist and deadline_of(record)):
-        refusal = space.replace(key, record[0], deadline, record)
+        refusal = space.replace(key, record[VALUE], deadline, record)
         if refusal is not None:
             return refusal
         if deadline:
             notify_expiry(space, key, deadline)
         else:
             space.notify(events.GENERIC, b"persist", key)
-    return record[0]
+    return record[VALUE]
 
 
 # ------------------------------------------------------------------------ EXPIRE
@@ -119,7 +119,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     if record is None or not suits(conditions, deadline_of(record), deadline):
         return 0
     # A time in the past, including 0 and negative ones, deletes the key at once.
-    refusal = space.replace(key, record[0], max(deadline, 1), record)
+    refusal = space.replace(key, record[VALUE], max(deadline, 1), record)
     if refusal is not None:
         return refusal
     notify_expiry(space, key, max(deadline, 1))
@@ -202,7 +202,7 @@ def persist(space: Keyspace, argv: list[bytes]) -> Reply:
     record = space.get(argv[1])
     if record is None or not deadline_of(record):
         return 0
-    refusal = space.replace(argv[1], record[0], 0, record)
+    refusal = space.replace(argv[1], record[VALUE], 0, record)
     if refusal is not None:
         return refusal
     space.notify(events.GENERIC, b"persist", argv[1])

@@ -20,7 +20,7 @@ from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, Collection
-from balsadb.kv.types.hashes import Hash
+from balsadb.kv.types.hashes import Hash, field_deadline, field_value
 
 _hash = Family("hash")
 _NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")
@@ -275,7 +275,7 @@ def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
     elif found is not None:
         tree = found.tree
         drawn = draw(space, tree.at if with_values else lambda at: (tree.at(at)[0], None), len(tree), count)
-        pairs += [(field, value[0] if type(value) is list else value) for field, value in drawn]
+        pairs += [(field, field_value(stored) if with_values else None) for field, stored in drawn]
     if count is None:
         return pairs[0][0] if pairs else None
     return Pairs(pairs) if with_values else [field for field, _ in pairs]
@@ -296,12 +296,11 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
     cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:], values=True)
     then, items = scan_tree(space, space.collection(argv[1], HASH), cursor, options)
     found: list[Reply] = []
-    for field, value in items:
-        if type(value) is list:
-            if space.is_due(value[1]):
-                continue
-            value = value[0]
-        found += [field] if options.no_values else [field, value]
+    for field, stored in items:
+        if isinstance(stored, bytes):
+            found += [field] if options.no_values else [field, stored]
+        elif not space.is_due(field_deadline(stored)):
+            found += [field] if options.no_values else [field, field_value(stored)]
     return [then, found]
 
 

@@ -10,7 +10,7 @@ from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.records import StringRecord
+from balsadb.kv.store.records import VALUE, StringRecord
 from balsadb.kv.types.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
 
 _hyperloglog = Family("hyperloglog")
@@ -20,14 +20,14 @@ _CORRUPTED: Final = ErrorReply(b"INVALIDOBJ Corrupted HLL object detected")
 
 def _find(space: Keyspace, key: bytes) -> StringRecord | None:
     record = space.string(key)
-    if record is not None and not is_sketch(record[0]):
+    if record is not None and not is_sketch(record[VALUE]):
         raise CommandFailed(_NO_SKETCH)
     space.looked += REGISTERS // 64
     return record
 
 
 def _registers(record: StringRecord | None) -> bytearray:
-    registers = registers_of(None if record is None else record[0])
+    registers = registers_of(None if record is None else record[VALUE])
     if registers is None:
         raise CommandFailed(_CORRUPTED)
     return registers

@@ -12,6 +12,7 @@ from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
+from balsadb.kv.store.records import VALUE
 
 _generic = Family("generic", level=PLAIN)
 
@@ -77,7 +78,7 @@ _generic.command(
 def type_(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return what a key holds: string, hash, list, set, zset, stream, or none."""
     record = space.header(argv[1])
-    return NO_TYPE if record is None else type_of(record[0])
+    return NO_TYPE if record is None else type_of(record[VALUE])
 
 
 def type_of(value: Value) -> Status:

@@ -15,6 +15,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.records import VALUE
 
 _string = Family("string")
 
@@ -39,9 +40,9 @@ _Match = tuple[int, int, int]
 def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the longest common subsequence of two strings, its length, or its positions."""
     records = [space.get(key) for key in argv[1:3]]
-    if any(record is not None and isinstance(record[0], Collection) for record in records):
+    if any(record is not None and isinstance(record[VALUE], Collection) for record in records):
         return _NO_STRINGS
-    one, other = [b"" if record is None else record[0] for record in records]
+    one, other = [b"" if record is None else record[VALUE] for record in records]
     assert isinstance(one, bytes)
     assert isinstance(other, bytes)
     options: set[bytes] = set()

@@ -13,6 +13,7 @@ from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
 
 _server = Family("server")
@@ -66,7 +67,7 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
     record = space.get(argv[2])
     if record is None:
         return None
-    value = record[0]
+    value = record[VALUE]
     size = _RECORD_BYTES + len(argv[2])
     if isinstance(value, Collection):
         if is_legacy:

@@ -7,6 +7,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import Tree
 
 HELD_BYTES_MAX: Final = 256 * 1024
@@ -44,7 +45,7 @@ def find_operands(space: Keyspace, keys: list[bytes], kinds: tuple[int, ...]) ->
         if record is None:
             operands.append(None)
             continue
-        collection = record[0]
+        collection = record[VALUE]
         if not isinstance(collection, Collection) or collection.kind not in kinds:
             raise CommandFailed(WRONG_TYPE)
         size += collection.size

@@ -16,6 +16,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection
+from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
 from balsadb.kv.types.sorted_sets import SortedSet
@@ -30,7 +31,7 @@ def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
     record = space.get(key)
     if record is None:
         return []
-    collection = record[0]
+    collection = record[VALUE]
     if not isinstance(collection, Collection) or collection.kind not in (LIST, SET, SORTED_SET):
         raise CommandFailed(WRONG_TYPE)
     tree = Tree(space, collection)
@@ -54,7 +55,7 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
     record = space.get(name)
     if record is None:
         return None
-    value = record[0]
+    value = record[VALUE]
     if arrow and field:
         is_hash = isinstance(value, Collection) and value.kind == HASH
         return Hash(space, value).get(field) if is_hash else None  # type: ignore[arg-type]

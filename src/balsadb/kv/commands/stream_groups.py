@@ -19,14 +19,8 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.streams import (
-    ACTIVE,
-    CONSUMERS,
-    DELIVERED,
     FIRST,
     LAST,
-    PENDING,
-    READ,
-    WHO,
     Group,
     Stream,
     next_id,
@@ -120,7 +114,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     assert group is not None
     match name:
         case b"SETID":
-            group.plain[DELIVERED], group.plain[READ] = id, read
+            group.delivered, group.entries_read = id, read
             space.notify(events.STREAM, b"xgroup-setid", key)
             return OK
         case b"DESTROY":
@@ -132,9 +126,9 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
                 return 0
             see_consumer(space, key, group, argv[4])
             return 1
-    known = len(group.plain[CONSUMERS])
+    known = group.consumer_count
     pending = group.drop_consumer(argv[4])
-    if len(group.plain[CONSUMERS]) < known:
+    if group.consumer_count < known:
         space.notify(events.STREAM, b"xgroup-delconsumer", key)
     return pending
 
@@ -197,9 +191,9 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
         if not len(pending):
             return [0, None, None, NullArray()]
         consumers: list[Reply] = [
-            [consumer[WHO], b"%d" % consumer[PENDING]]
-            for consumer in group.plain[CONSUMERS]
-            if consumer[PENDING]
+            [consumer.name, b"%d" % consumer.pending_count]
+            for consumer in group.consumers
+            if consumer.pending_count
         ]
         ends = show_id(pending.at(0)[0]), show_id(pending.at(len(pending) - 1)[0])
         return [len(pending), *ends, sorted(consumers)]  # type: ignore[type-var]
@@ -268,23 +262,23 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     if found is None:
         return no_group(argv[1], argv[2])
     stream, group = found
-    group.plain[DELIVERED] = max(group.plain[DELIVERED], last)
+    group.delivered = max(group.delivered, last)
     consumer = see_consumer(space, argv[1], group, argv[3])
     replies: list[Reply] = []
     for id in ids:
-        former = group.pending.get(id)
+        former = group.find_pending(id)
         fields = stream.entries.get(id)
         if fields is ABSENT:
             group.acknowledge(id)  # the entry was deleted from the stream
             continue
-        if former is ABSENT and not force:
+        if former is None and not force:
             continue
-        if former is not ABSENT and idle_ms and now_ms - former[1] < idle_ms:
+        if former is not None and idle_ms and now_ms - former.delivered_ms < idle_ms:
             continue
-        before = 0 if former is ABSENT else former[2]
+        before = 0 if former is None else former.times
         count = times if times >= 0 else before + (not just_id)
         group.deliver(id, argv[3], min(delivered_ms, now_ms), count)
-        consumer[ACTIVE] = now_ms
+        consumer.active_ms = now_ms
         replies.append(show_id(id) if just_id else [show_id(id), list(fields)])
     return replies
 
@@ -353,7 +347,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             then = id
             break
         group.deliver(id, argv[3], now_ms, times + (not just_id))
-        consumer[ACTIVE] = now_ms
+        consumer.active_ms = now_ms
         claimed.append(show_id(id) if just_id else [show_id(id), list(fields)])
     return [show_id(then or FIRST), claimed, deleted]
 

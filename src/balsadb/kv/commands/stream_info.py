@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
@@ -14,17 +14,10 @@ from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.streams import (
-    ACTIVE,
-    CONSUMERS,
-    DELIVERED,
     FIRST,
     LAST,
-    NAME,
     NODE_ENTRIES,
-    PENDING,
-    READ,
-    SEEN,
-    WHO,
+    Consumer,
     Group,
     Stream,
     show_id,
@@ -58,12 +51,13 @@ def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
     if stream is None:
         return NO_SUCH_KEY
     if name == b"GROUPS":
-        return [_describe_group(stream, group) for group in _by_name(stream.groups)]
+        groups = sorted(stream.groups, key=lambda one: one.name)
+        return [_describe_group(stream, one) for one in groups]
     if name == b"CONSUMERS":
         group = stream.find_group(argv[3])
         if group is None:
             return ErrorReply(b"NOGROUP No such consumer group '%b' for key name '%b'" % (argv[3], argv[2]))
-        return [_describe_consumer(space, consumer) for consumer in _by_name(group.plain[CONSUMERS])]
+        return [_describe_consumer(space, consumer) for consumer in _sorted_consumers(group)]
     if len(argv) == 3:
         return _describe(stream)
     if argv[3].upper() != b"FULL" or len(argv) not in (4, 6):
@@ -74,9 +68,8 @@ def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
     return _describe_fully(space, stream, _SHOWN if count < 0 else min(count, ITEMS_MAX) or ITEMS_MAX)
 
 
-def _by_name(described: list[list[Any]]) -> list[list[Any]]:
-    """Return groups or consumers in the order of their names, which stand first."""
-    return sorted(described, key=lambda one: one[NAME])
+def _sorted_consumers(group: Group) -> list[Consumer]:
+    return sorted(group.consumers, key=lambda consumer: consumer.name)
 
 
 def _figures(stream: Stream) -> list[tuple[Reply, Reply]]:
@@ -99,40 +92,40 @@ def _describe(stream: Stream) -> Reply:
         if size
         else [None, None]
     )
-    pairs: list[tuple[Reply, Reply]] = [(b"groups", len(stream.groups)), (b"first-entry", ends[0])]
+    pairs: list[tuple[Reply, Reply]] = [(b"groups", len(stream.group_names)), (b"first-entry", ends[0])]
     return MapReply([*_figures(stream), *pairs, (b"last-entry", ends[1])])
 
 
 def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
     entries = show_entries(stream.entries.item_range(0, count))
     groups: list[Reply] = []
-    for plain in _by_name(stream.groups):
-        group = stream.find_group(plain[NAME])
+    for name in sorted(stream.group_names):
+        group = stream.find_group(name)
         assert group is not None
         groups.append(_describe_group_fully(space, stream, group, count))
     return MapReply([*_figures(stream), (b"entries", entries), (b"groups", groups)])
 
 
-def _lag(stream: Stream, plain: list[Any]) -> Reply:
+def _lag(stream: Stream, group: Group) -> Reply:
     """Return how many entries a group has not read, or None if deletions make that unknown."""
-    if plain[READ] >= 0 and not stream.has_gaps(plain[DELIVERED]):
-        return stream.added - int(plain[READ])
-    read = stream.count_up_to(plain[DELIVERED])
+    if group.entries_read >= 0 and not stream.has_gaps(group.delivered):
+        return stream.added - group.entries_read
+    read = stream.count_up_to(group.delivered)
     return None if read < 0 else stream.added - read
 
 
-def _progress(stream: Stream, plain: list[Any]) -> list[tuple[Reply, Reply]]:
+def _progress(stream: Stream, group: Group) -> list[tuple[Reply, Reply]]:
     return [
-        (b"last-delivered-id", show_id(plain[DELIVERED])),
-        (b"entries-read", plain[READ] if plain[READ] >= 0 else None),
-        (b"lag", _lag(stream, plain) if len(stream) else 0),
+        (b"last-delivered-id", show_id(group.delivered)),
+        (b"entries-read", group.entries_read if group.entries_read >= 0 else None),
+        (b"lag", _lag(stream, group) if len(stream) else 0),
     ]
 
 
-def _describe_group(stream: Stream, plain: list[Any]) -> Reply:
-    pending = sum([consumer[PENDING] for consumer in plain[CONSUMERS]])
-    pairs: list[tuple[Reply, Reply]] = [(b"name", plain[NAME]), (b"consumers", len(plain[CONSUMERS]))]
-    return MapReply([*pairs, (b"pending", pending), *_progress(stream, plain)])
+def _describe_group(stream: Stream, group: Group) -> Reply:
+    pending = sum([consumer.pending_count for consumer in group.consumers])
+    pairs: list[tuple[Reply, Reply]] = [(b"name", group.name), (b"consumers", group.consumer_count)]
+    return MapReply([*pairs, (b"pending", pending), *_progress(stream, group)])
 
 
 def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: int) -> Reply:
@@ -140,24 +133,24 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
     for id, (who, delivered_ms, times) in group.pending.item_range(0, count):
         pending.append([show_id(id), who, _date(space, delivered_ms), times])
     consumers: list[Reply] = []
-    for consumer in _by_name(group.plain[CONSUMERS]):
+    for consumer in _sorted_consumers(group):
         own: list[Reply] = []
-        for id in group.of_consumer(consumer[WHO], FIRST, LAST, count):
+        for id in group.of_consumer(consumer.name, FIRST, LAST, count):
             _, delivered_ms, times = group.pending.get(id)
             own.append([show_id(id), _date(space, delivered_ms), times])
         consumers.append(
             MapReply(
                 [
-                    (b"name", consumer[WHO]),
-                    (b"seen-time", _date(space, consumer[SEEN])),
-                    (b"active-time", _date(space, consumer[ACTIVE]) if consumer[ACTIVE] >= 0 else -1),
-                    (b"pel-count", consumer[PENDING]),
+                    (b"name", consumer.name),
+                    (b"seen-time", _date(space, consumer.seen_ms)),
+                    (b"active-time", _date(space, consumer.active_ms) if consumer.active_ms >= 0 else -1),
+                    (b"pel-count", consumer.pending_count),
                     (b"pending", own),
                 ]
             )
         )
-    pairs = [*_progress(stream, group.plain), (b"pel-count", len(group.pending))]
-    return MapReply([(b"name", group.plain[NAME]), *pairs, (b"pending", pending), (b"consumers", consumers)])
+    pairs = [*_progress(stream, group), (b"pel-count", len(group.pending))]
+    return MapReply([(b"name", group.name), *pairs, (b"pending", pending), (b"consumers", consumers)])
 
 
 def _date(space: Keyspace, log_time_ms: int) -> int:
@@ -165,13 +158,13 @@ def _date(space: Keyspace, log_time_ms: int) -> int:
     return max(0, log_time_ms - space.ahead_ms)
 
 
-def _describe_consumer(space: Keyspace, consumer: list[Any]) -> Reply:
-    inactive = -1 if consumer[ACTIVE] < 0 else max(0, space.now_ms - consumer[ACTIVE])
+def _describe_consumer(space: Keyspace, consumer: Consumer) -> Reply:
+    inactive = -1 if consumer.active_ms < 0 else max(0, space.now_ms - consumer.active_ms)
     return MapReply(
         [
-            (b"name", consumer[WHO]),
-            (b"pending", consumer[PENDING]),
-            (b"idle", max(0, space.now_ms - consumer[SEEN])),
+            (b"name", consumer.name),
+            (b"pending", consumer.pending_count),
+            (b"idle", max(0, space.now_ms - consumer.seen_ms)),
             (b"inactive", inactive),
         ]
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
@@ -15,12 +15,9 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.streams import (
-    ACTIVE,
-    CONSUMERS,
-    DELIVERED,
     FIRST,
     LAST,
-    SEEN,
+    Consumer,
     Entry,
     Group,
     Stream,
@@ -42,12 +39,12 @@ def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
     return ErrorReply(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
 
 
-def see_consumer(space: Keyspace, key: bytes, group: Group, name: bytes) -> list[Any]:
+def see_consumer(space: Keyspace, key: bytes, group: Group, name: bytes) -> Consumer:
     """Return a consumer of a group that is being written, creating it if needed, and update its seen time."""
-    known = len(group.plain[CONSUMERS])
+    known = group.consumer_count
     consumer = group.take_consumer(name, space.log_time_ms)
-    consumer[SEEN] = space.log_time_ms
-    if len(group.plain[CONSUMERS]) > known:
+    consumer.seen_ms = space.log_time_ms
+    if group.consumer_count > known:
         space.notify(events.STREAM, b"xgroup-createconsumer", key)
     return consumer
 
@@ -220,14 +217,14 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
     """Deliver new entries. If there are none, only update the consumer's seen time and return None."""
     stream, group = _own_group(space, key, asked.group, False)
     see_consumer(space, key, group, asked.consumer)
-    start = next_id(group.plain[DELIVERED])
+    start = next_id(group.delivered)
     entries = [] if start is None else asked.next_entries(stream, start)
     if not entries:
         return None
     stream, group = _own_group(space, key, asked.group, True)
     group.advance(stream, entries)
     if not asked.no_ack:
-        group.take_consumer(asked.consumer, space.log_time_ms)[ACTIVE] = space.log_time_ms
+        group.take_consumer(asked.consumer, space.log_time_ms).active_ms = space.log_time_ms
         for id, _ in entries:
             group.deliver(id, asked.consumer, space.log_time_ms, 1)
     return show_entries(entries)

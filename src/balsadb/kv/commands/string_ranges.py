@@ -12,6 +12,7 @@ from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.records import VALUE
 
 _string = Family("string", level=PLAIN)
 
@@ -48,7 +49,7 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     if offset < 0:
         return _OUT_OF_RANGE
     former = space.string(argv[1])
-    value = b"" if former is None else former[0]
+    value = b"" if former is None else former[VALUE]
     piece = argv[3]
     if not piece:
         return len(value)

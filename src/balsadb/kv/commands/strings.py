@@ -15,7 +15,7 @@ from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
-from balsadb.kv.store.records import Record
+from balsadb.kv.store.records import VALUE, Record
 
 _string = Family("string", level=PLAIN)
 
@@ -109,9 +109,9 @@ def get(space: Keyspace, argv: list[bytes]) -> Reply:
 def append(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add to the end of a key's value, which is empty when absent, and return the new length."""
     former = space.string(argv[1])
-    if former is not None and len(former[0]) + len(argv[2]) > VALUE_BYTES_MAX:
+    if former is not None and len(former[VALUE]) + len(argv[2]) > VALUE_BYTES_MAX:
         return VALUE_TOO_LONG  # checked early: the copy of a failed APPEND is not charged
-    value = argv[2] if former is None else former[0] + argv[2]
+    value = argv[2] if former is None else former[VALUE] + argv[2]
     return update_string(space, argv[1], value, former, b"append") or len(value)
 
 
@@ -121,7 +121,7 @@ def strlen(space: Keyspace, argv: list[bytes]) -> Reply:
     record = space.header(argv[1])
     if record is None:
         return 0
-    return WRONG_TYPE if isinstance(record[0], Collection) else len(record[0])
+    return WRONG_TYPE if isinstance(record[VALUE], Collection) else len(record[VALUE])
 
 
 @_string.command("MGET", -2, "1.0.0", "readonly fast", "1..-1:RO access", "key [key ...]")
@@ -195,7 +195,7 @@ def getset(space: Keyspace, argv: list[bytes]) -> Reply:
     if refusal is not None:
         return refusal
     space.notify(events.STRING, b"set", argv[1], former is None)
-    return None if former is None else former[0]
+    return None if former is None else former[VALUE]
 
 
 @_string.command("GETDEL", 2, "6.2.0", "write fast", "1:RW access delete", "key")
@@ -208,7 +208,7 @@ def getdel(space: Keyspace, argv: list[bytes]) -> Reply:
     if refusal is not None:
         return refusal
     space.notify(events.GENERIC, b"del", argv[1])
-    return record[0]
+    return record[VALUE]
 
 
 COMMANDS: Final = _string.commands

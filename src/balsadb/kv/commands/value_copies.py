@@ -10,7 +10,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import Branch, Collection, Node, Value
-from balsadb.kv.store.records import deadline_of
+from balsadb.kv.store.records import VALUE, deadline_of
 
 TOO_LARGE: Final = ErrorReply(
     b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
@@ -29,7 +29,7 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     space.select(selected)
     if former is not None and not replace:
         return False
-    value = _copy(space, record[0], to, database)
+    value = _copy(space, record[VALUE], to, database)
     space.select(database)
     refusal = space.replace(to, value, deadline_of(record), former)
     space.select(selected)
@@ -64,7 +64,7 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
         number = left.pop()
         record = space.records.get(page_name(space.generation, collection.collection_id, number))
         assert record is not None
-        node = record[0]
+        node = record[VALUE]
         assert not isinstance(node, bytes | Collection)
         size += len(node)
         if size > CHANGE_BYTES_MAX:

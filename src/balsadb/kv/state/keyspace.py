@@ -35,7 +35,7 @@ from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, end_of, pages_of
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
-from balsadb.kv.store.records import Record, StringRecord, deadline_of
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
 
 if TYPE_CHECKING:
@@ -219,7 +219,7 @@ class Keyspace(RecordSpace):
     def string(self, key: bytes) -> StringRecord | None:
         """Return the record of a string, or None. Raises CommandFailed when the key holds something else."""
         record = self.get(key)
-        if record is not None and type(record[0]) is not bytes:
+        if record is not None and type(record[VALUE]) is not bytes:
             raise CommandFailed(WRONG_TYPE)
         return record  # type: ignore[return-value]  # mypy does not narrow a tuple by its item
 
@@ -230,7 +230,7 @@ class Keyspace(RecordSpace):
             self.observed.count(value is not None)
         else:
             record = self.get(key)
-            value = None if record is None else record[0]
+            value = None if record is None else record[VALUE]
         if value is None or isinstance(value, bytes):
             return value
         raise CommandFailed(WRONG_TYPE)
@@ -238,7 +238,7 @@ class Keyspace(RecordSpace):
     def version(self, key: bytes) -> bytes:
         """Return what WATCH compares: the revision of a key's last change, or 0 when there is no key."""
         record = self.header(key)
-        return b"0" if record is None else b"%d:%d" % (record[1], record[2])
+        return b"0" if record is None else b"%d:%d" % (record[INDEX], record[POSITION])
 
     def write(self, key: bytes, value: bytes) -> ErrorReply | None:
         """Set a key to a string without a TTL, or return an error reply."""
@@ -328,7 +328,7 @@ class Keyspace(RecordSpace):
             size = len(value)
             if size > VALUE_BYTES_MAX:
                 return VALUE_TOO_LONG
-        elif former is None or value is not former[0] or former[1] != self.index:
+        elif former is None or value is not former[VALUE] or former[INDEX] != self.index:
             size = self.rewritten_bytes(value)
         spent = self.spent + (2 if deadline_ms else 1) * len(key) + size
         if spent > CHANGE_BYTES_MAX:
@@ -336,7 +336,7 @@ class Keyspace(RecordSpace):
         self.spent = spent
         name = self.name(key)
         if isinstance(value, Page):
-            if former is not None and value is former[0]:
+            if former is not None and value is former[VALUE]:
                 value = self.records.own(name, self.index, self.position)
             else:
                 value = value.copy()  # another key may hold it
@@ -362,9 +362,8 @@ class Keyspace(RecordSpace):
 
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
         """Set a key and keep its TTL, or return an error reply."""
-        if former is None or len(former) == 3:
-            return self.write(key, value)
-        return self.replace(key, value, former[3], former)
+        deadline_ms = 0 if former is None else deadline_of(former)
+        return self.replace(key, value, deadline_ms, former) if deadline_ms else self.write(key, value)
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records from `get` or `header`, or return an error reply."""
@@ -378,10 +377,10 @@ class Keyspace(RecordSpace):
 
     def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
         """Rename a key, keeping its TTL and overwriting the target, or return an error reply."""
-        size = self.rewritten_bytes(record[0])
+        size = self.rewritten_bytes(record[VALUE])
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
             return OVER_BUDGET  # checked up front, because two writes follow
-        refusal = self.replace(to, record[0], deadline_of(record), self.header(to))
+        refusal = self.replace(to, record[VALUE], deadline_of(record), self.header(to))
         if refusal is None:
             self.remove(self.name(key), record, moved=True)
         return refusal
@@ -392,14 +391,14 @@ class Keyspace(RecordSpace):
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         self.observed.note(name, self.position)
-        value = record[0]
+        value = record[VALUE]
         if isinstance(value, Collection):
             self.count_kind(value.kind, -1)
             if not moved:
                 self._release(value)
         self.databases.count_keys(self.database, -1)
-        if len(record) == 4:
-            self.records.set_expiry_entry(make_expiry_entry(record[3], name), False)
+        if deadline_ms := deadline_of(record):
+            self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
 
     # -------------------------------------------------------------- collections
 
@@ -431,7 +430,7 @@ class Keyspace(RecordSpace):
             self.observed.count(value is not None)
         else:
             record = self.get(key)
-            value = None if record is None else record[0]
+            value = None if record is None else record[VALUE]
         if value is None or (isinstance(value, Collection) and value.kind == kind):
             return value
         raise CommandFailed(WRONG_TYPE)
@@ -463,7 +462,7 @@ class Keyspace(RecordSpace):
         """Return an existing collection for a change that must not trigger WATCH or wake blocked clients."""
         record = self.get(key)
         assert record is not None
-        page = self.records.own(self.name(key), record[1], record[2])
+        page = self.records.own(self.name(key), record[INDEX], record[POSITION])
         assert isinstance(page, Collection)
         self._note_owned(key, page)
         return page

@@ -32,7 +32,7 @@ from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES, ReadCache
 from balsadb.kv.store.record_table import MISSING, SHARD_SHIFT, RecordTable
-from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 if TYPE_CHECKING:
@@ -145,7 +145,7 @@ class CachedStore(Records):
             return cell
         self.base_reads += 1
         record = self.base.get(key)
-        if record is not None and len(record[0]) > CACHED_BYTES_MAX:
+        if record is not None and len(record[VALUE]) > CACHED_BYTES_MAX:
             return self.cache.headers.add(key, record)
         return self.cache.add(key, record)
 
@@ -159,7 +159,7 @@ class CachedStore(Records):
 
     def put(self, key: bytes, record: Record) -> None:
         """Set the record of a key."""
-        self.write(key, record[0], record[1], record[2], deadline_of(record))
+        self.write(key, record[VALUE], record[INDEX], record[POSITION], deadline_of(record))
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
         """Set the record of a key from its fields. Never reads the disk."""

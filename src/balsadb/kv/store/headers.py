@@ -10,7 +10,7 @@ from typing import Final
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.pages import Collection, Page, Value
-from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.util.compiled import mypyc_attr
 
 SHORT_BYTES_MAX: Final = 256
@@ -36,12 +36,12 @@ class LongString(Page):
 
 def header_of(record: Record) -> Record:
     """Return the header of a record, which may already be a header."""
-    value = record[0]
+    value = record[VALUE]
     if len(value) <= SHORT_BYTES_MAX:
         return record
-    if len(record) == 3:
-        return _stand_in(value), record[1], record[2]
-    return _stand_in(value), record[1], record[2], deadline_of(record)
+    if deadline_ms := deadline_of(record):
+        return _stand_in(value), record[INDEX], record[POSITION], deadline_ms
+    return _stand_in(value), record[INDEX], record[POSITION]
 
 
 def _stand_in(value: Value) -> Value:
@@ -54,7 +54,7 @@ def _stand_in(value: Value) -> Value:
 
 def is_header(record: Record) -> bool:
     """Tell whether a record lacks its value."""
-    value = record[0]
+    value = record[VALUE]
     return isinstance(value, LongString) or (isinstance(value, Collection) and not value.roots)
 
 
@@ -74,7 +74,8 @@ class Headers:
         if self.bytes > HEADERS_BYTES_MAX:
             for oldest in list(self.cells)[: (len(self.cells) + 1) // 2]:
                 self.discard(oldest)
-        cell = self.cells[name] = Cell(header_of(record)[0], record[1], record[2], deadline_of(record), 0)
+        value = header_of(record)[VALUE]
+        cell = self.cells[name] = Cell(value, record[INDEX], record[POSITION], deadline_of(record), 0)
         self.bytes += HEADER_BYTES + len(name)
         return cell
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from balsadb.kv.store.key_encoding import is_page, is_patch, patch_name
 from balsadb.kv.store.pages import apply_patch
-from balsadb.kv.store.records import Record, decode_record, encode_record
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, decode_record, encode_record
 
 
 def read_records(
@@ -52,6 +52,6 @@ def whole_records(stored: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes
 
 def _patched(record: Record, data: bytes) -> Record:
     patch = decode_record(data)
-    if patch[1] <= record[1]:
+    if patch[INDEX] <= record[INDEX]:
         return record
-    return apply_patch(record[0], patch[0]), patch[1], patch[2]
+    return apply_patch(record[VALUE], patch[VALUE]), patch[INDEX], patch[POSITION]

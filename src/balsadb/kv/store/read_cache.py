@@ -20,7 +20,7 @@ from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.headers import Headers
 from balsadb.kv.store.lazy_free import LazyFree
 from balsadb.kv.store.record_table import MISSING, RecordTable
-from balsadb.kv.store.records import Record, deadline_of
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 RECORD_MEMORY_BYTES: Final = 200
@@ -99,7 +99,11 @@ class ReadCache:
 
     def add(self, key: bytes, record: Record | None) -> Cell | None:
         """Cache the result of a disk read for a key that is not in the table, and return its cell."""
-        cell = None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 0)
+        cell = (
+            None
+            if record is None
+            else Cell(record[VALUE], record[INDEX], record[POSITION], deadline_of(record), 0)
+        )
         group = self._reading
         self._table.shard(key)[key] = group.cells[key] = cell
         self._table.count += 1

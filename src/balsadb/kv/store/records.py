@@ -9,11 +9,20 @@ from balsadb.errors import LocalFault
 from balsadb.kv.store.pages import Page, Value, decode_page
 
 Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
-"""A key's value with its revision: log index and position in the entry's batch of its last change.
+"""A key's value, its revision and its expiry time. Use the constants below and `deadline_of` for the fields.
 
-A fourth number is the deadline: at which log time in milliseconds the key expires. Keys that don't expire do
-without it, so that they take no more memory and time than if there were no expiry.
+The expiry time is present only if the key has a TTL, so that other keys pay nothing for it. A record is a
+tuple because uncompiled code builds one several times faster than an instance, and digests encode it as is.
 """
+VALUE: Final = 0
+"""Field of a record: the string or page."""
+INDEX: Final = 1
+"""Field of a record: log index of the last change."""
+POSITION: Final = 2
+"""Field of a record: position of the last change in its entry's batch."""
+_DEADLINE_MS: Final = 3
+"""Optional field of a record: the expiry time in log time."""
+
 StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
@@ -36,17 +45,17 @@ _NUMBER_MAX: Final = 2**63 - 1
 
 def deadline_of(record: Record) -> int:
     """Return when a record expires by log time; 0 for never."""
-    return record[3] if len(record) == 4 else 0
+    return record[_DEADLINE_MS] if len(record) == 4 else 0
 
 
 def encode_record(record: Record) -> bytes:
     """Return a record's on-disk form."""
-    value, position = record[0], record[2]
+    value, position = record[VALUE], record[POSITION]
     if isinstance(value, Page):
         value, position = value.encode(), position | _PAGE
     if len(record) == 3:
-        return _REVISION.pack(record[1], position) + value
-    return _REVISION.pack(record[1], position | _EXPIRES) + _DEADLINE.pack(record[3]) + value
+        return _REVISION.pack(record[INDEX], position) + value
+    return _REVISION.pack(record[INDEX], position | _EXPIRES) + _DEADLINE.pack(record[_DEADLINE_MS]) + value
 
 
 def decode_record(data: bytes) -> Record:

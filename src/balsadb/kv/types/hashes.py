@@ -10,15 +10,37 @@ fields.
 from __future__ import annotations
 
 import struct
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
 from balsadb.kv.types.btree import ABSENT, Tree
 
-FIELDS, DEADLINES = 0, 1
+FIELDS: Final = 0
+DEADLINES: Final = 1
 """Indexes of the two trees in `Collection.roots`."""
 _DEADLINE: Final = struct.Struct(">Q")
+
+StoredValue: TypeAlias = bytes | list[Any]
+"""A field's value in the tree and on disk: plain bytes, or `[value, expiry time]` if the field has a TTL."""
+_VALUE: Final = 0
+_EXPIRES_MS: Final = 1
+
+
+def field_value(stored: StoredValue) -> bytes:
+    """Return the value of a field as it is stored in the tree, even if it has expired."""
+    if isinstance(stored, bytes):
+        return stored
+    value: bytes = stored[_VALUE]
+    return value
+
+
+def field_deadline(stored: StoredValue) -> int:
+    """Return the expiry time of a field as it is stored in the tree; 0 if it has no TTL."""
+    if isinstance(stored, bytes):
+        return 0
+    deadline_ms: int = stored[_EXPIRES_MS]
+    return deadline_ms
 
 
 class Hash:
@@ -54,14 +76,14 @@ class Hash:
         found = self.tree.get(field)
         if self._value(found) is None:
             return None
-        return found[1] if type(found) is list else 0
+        return field_deadline(found)
 
     def _value(self, found: Any) -> bytes | None:
         if found is ABSENT:
             return None
         if type(found) is bytes:
             return found
-        return None if self._space.is_due(found[1]) else found[0]
+        return None if self._space.is_due(found[_EXPIRES_MS]) else found[_VALUE]
 
     def items(self) -> list[tuple[bytes, bytes]]:
         """Return all fields with their values."""
@@ -75,7 +97,7 @@ class Hash:
         former = self.tree.put(field, [value, deadline_ms] if deadline_ms else value)
         new = self._value(former) is None
         if type(former) is list:
-            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
+            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[_EXPIRES_MS]) + field)
         if deadline_ms:
             if not self.expires:
                 self._collection.roots.append(empty_leaf())
@@ -87,7 +109,7 @@ class Hash:
         """Delete a field; return its value, or None if it did not exist."""
         former = self.tree.pop(field)
         if type(former) is list:
-            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[1]) + field)
+            Tree(self._space, self._collection, DEADLINES).pop(_DEADLINE.pack(former[_EXPIRES_MS]) + field)
         return self._value(former)
 
     def take_due(self, now_ms: int, limit: int) -> int:

@@ -30,13 +30,26 @@ LAST: Final = b"\xff" * _ID.size
 Entry = tuple[bytes, list[bytes]]
 """An entry's id, and its flat list of fields and values."""
 
-_LAST, _DELETED, _ADDED, _GROUPS = range(4)
-"""Places in `Collection.extra`: newest id, greatest id deleted, entries ever added, groups."""
-NAME, DELIVERED, READ, ROOT, CONSUMERS = range(5)
-"""Places in a group: its name, last id delivered, how many entries were added up to it or -1 where that is
-not known, first of its trees, consumers."""
-WHO, SEEN, ACTIVE, PENDING = range(4)
-"""Places in a consumer: its name, when it asked last, when it got something last, how much is pending."""
+# A stream's metadata is kept as the nested lists that are written to disk, so that copying, measuring and
+# encoding a collection need not know about streams. `Stream`, `Group` and `Consumer` are typed views of them.
+# The positions are part of the disk format. In `Collection.extra`:
+_LAST: Final = 0
+_DELETED: Final = 1
+_ADDED: Final = 2
+_GROUPS: Final = 3
+# In a group:
+_GROUP_NAME: Final = 0
+_DELIVERED: Final = 1
+_ENTRIES_READ: Final = 2
+_FIRST_TREE: Final = 3
+_CONSUMERS: Final = 4
+# In a consumer:
+_CONSUMER_NAME: Final = 0
+_SEEN_MS: Final = 1
+_ACTIVE_MS: Final = 2
+_PENDING_COUNT: Final = 3
+# In a pending entry:
+_OWNER: Final = 0
 
 
 def make_id(millis: int, number: int) -> bytes:
@@ -84,16 +97,19 @@ def previous_id(id: bytes) -> bytes | None:
 
 def begin(collection: Collection) -> None:
     """Initialize a new collection as an empty stream."""
-    collection.extra = [FIRST, FIRST, 0, []]
+    last, deleted, added = FIRST, FIRST, 0
+    collection.extra = [last, deleted, added, []]
     collection.measure()
 
 
 def outline(collection: Collection) -> list[Any]:
     """Return a stream's metadata for the checksum. Consumers may be many, so only their number is
     included."""
-    groups = collection.extra[_GROUPS]
-    places = [[group[NAME], group[DELIVERED], group[READ], len(group[CONSUMERS])] for group in groups]
-    return [*collection.extra[:_GROUPS], places]
+    groups = [
+        [group[_GROUP_NAME], group[_DELIVERED], group[_ENTRIES_READ], len(group[_CONSUMERS])]
+        for group in collection.extra[_GROUPS]
+    ]
+    return [*collection.extra[:_GROUPS], groups]
 
 
 class Stream:
@@ -161,10 +177,19 @@ class Stream:
         return self.added - len(self) + (id == first)
 
     @property
-    def groups(self) -> list[list[Any]]:
-        """All groups; see `NAME` and its like."""
+    def _stored_groups(self) -> list[list[Any]]:
         found: list[list[Any]] = self._collection.extra[_GROUPS]
         return found
+
+    @property
+    def groups(self) -> list[Group]:
+        """All consumer groups, in the order of their creation."""
+        return [Group(self._space, self._collection, stored) for stored in self._stored_groups]
+
+    @property
+    def group_names(self) -> list[bytes]:
+        """The names of all consumer groups, in the order of their creation."""
+        return [stored[_GROUP_NAME] for stored in self._stored_groups]
 
     def add(self, id: bytes, fields: list[bytes]) -> None:
         """Add an entry, whose id is greater than all before."""
@@ -210,85 +235,194 @@ class Stream:
 
     def find_group(self, name: bytes) -> Group | None:
         """Return a group, or None."""
-        self.entries.count_looked(len(self.groups) // _NAMES_A_LOOK)
-        for group in self.groups:
-            if group[NAME] == name:
+        self.entries.count_looked(len(self._stored_groups) // _NAMES_A_LOOK)
+        for group in self._stored_groups:
+            if group[_GROUP_NAME] == name:
                 return Group(self._space, self._collection, group)
         return None
 
     def make_group(self, name: bytes, delivered: bytes, read: int) -> None:
         """Create a consumer group."""
         roots = self._collection.roots
-        used = {group[ROOT] for group in self.groups}
+        used = {group[_FIRST_TREE] for group in self._stored_groups}
         root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
         if root == len(roots):
             roots += [empty_leaf(), empty_leaf()]
-        self.groups.append([name, delivered, read, root, []])
+        self._stored_groups.append([name, delivered, read, root, []])
         self._collection.measure()
 
     def drop_group(self, group: Group) -> None:
         """Delete a consumer group and its pending entries."""
         group.pending.remove(0, len(group.pending))
         group.by_consumer.remove(0, len(group.by_consumer))
-        self.groups.remove(group.plain)
+        self._stored_groups.remove(group._stored)
         self._collection.measure()
+
+
+class Consumer:
+    """A view of one consumer of a group."""
+
+    __slots__ = ("_stored",)
+
+    def __init__(self, stored: list[Any]) -> None:
+        self._stored = stored
+
+    @property
+    def name(self) -> bytes:
+        """The consumer's name."""
+        found: bytes = self._stored[_CONSUMER_NAME]
+        return found
+
+    @property
+    def seen_ms(self) -> int:
+        """Log time of its last attempt to read or claim."""
+        found: int = self._stored[_SEEN_MS]
+        return found
+
+    @seen_ms.setter
+    def seen_ms(self, value: int) -> None:
+        self._stored[_SEEN_MS] = value
+
+    @property
+    def active_ms(self) -> int:
+        """Log time of its last successful read or claim; -1 if there was none."""
+        found: int = self._stored[_ACTIVE_MS]
+        return found
+
+    @active_ms.setter
+    def active_ms(self, value: int) -> None:
+        self._stored[_ACTIVE_MS] = value
+
+    @property
+    def pending_count(self) -> int:
+        """Number of entries that are pending for it."""
+        found: int = self._stored[_PENDING_COUNT]
+        return found
+
+
+class PendingEntry:
+    """A copy of an entry of a group's pending entries list."""
+
+    __slots__ = ("consumer", "delivered_ms", "times")
+
+    def __init__(self, consumer: bytes, delivered_ms: int, times: int) -> None:
+        self.consumer = consumer
+        self.delivered_ms = delivered_ms
+        """Log time of the last delivery."""
+        self.times = times
+        """Number of deliveries."""
 
 
 class Group:
     """A view of one consumer group."""
 
-    __slots__ = ("_collection", "by_consumer", "pending", "plain")
+    __slots__ = ("_collection", "_stored", "by_consumer", "pending")
 
-    def __init__(self, space: RecordSpace, collection: Collection, plain: list[Any]) -> None:
+    def __init__(self, space: RecordSpace, collection: Collection, stored: list[Any]) -> None:
         self._collection = collection
-        self.plain = plain
-        """As it stands in the stream; see `NAME` and its like."""
-        self.pending = Tree(space, collection, plain[ROOT])
-        """The pending entries, by id."""
-        self.by_consumer = Tree(space, collection, plain[ROOT] + 1)
+        self._stored = stored
+        self.pending = Tree(space, collection, stored[_FIRST_TREE])
+        """The pending entries: `[consumer, delivery time, delivery count]` by id."""
+        self.by_consumer = Tree(space, collection, stored[_FIRST_TREE] + 1)
+        """The pending ids, each prefixed with its consumer's name."""
+
+    @property
+    def name(self) -> bytes:
+        """The group's name."""
+        found: bytes = self._stored[_GROUP_NAME]
+        return found
+
+    @property
+    def delivered(self) -> bytes:
+        """The last id that was delivered."""
+        found: bytes = self._stored[_DELIVERED]
+        return found
+
+    @delivered.setter
+    def delivered(self, value: bytes) -> None:
+        self._stored[_DELIVERED] = value
+
+    @property
+    def entries_read(self) -> int:
+        """Number of entries ever added up to `delivered`; -1 if that is unknown."""
+        found: int = self._stored[_ENTRIES_READ]
+        return found
+
+    @entries_read.setter
+    def entries_read(self, value: int) -> None:
+        self._stored[_ENTRIES_READ] = value
+
+    @property
+    def consumers(self) -> list[Consumer]:
+        """All consumers, in the order of their creation."""
+        return [Consumer(stored) for stored in self._stored[_CONSUMERS]]
+
+    @property
+    def consumer_count(self) -> int:
+        """Number of consumers."""
+        return len(self._stored[_CONSUMERS])
 
     def advance(self, stream: Stream, entries: list[Entry]) -> None:
         """Advance the last delivered id and the read counter over newly delivered entries."""
+        stored = self._stored
         for id, _ in entries:
-            if self.plain[READ] >= 0 and not stream.has_gaps(id):
-                self.plain[READ] += 1
+            if stored[_ENTRIES_READ] >= 0 and not stream.has_gaps(id):
+                stored[_ENTRIES_READ] += 1
             else:
-                self.plain[READ] = stream.count_up_to(id)
-            self.plain[DELIVERED] = id
+                stored[_ENTRIES_READ] = stream.count_up_to(id)
+            stored[_DELIVERED] = id
 
-    def find_consumer(self, name: bytes) -> list[Any] | None:
-        """Return a consumer, or None; see `WHO` and its like."""
-        self.pending.count_looked(len(self.plain[CONSUMERS]) // _NAMES_A_LOOK)
-        return next((consumer for consumer in self.plain[CONSUMERS] if consumer[WHO] == name), None)
+    def find_pending(self, id: bytes) -> PendingEntry | None:
+        """Return the pending entry with an id, or None."""
+        found = self.pending.get(id)
+        if found is ABSENT:
+            return None
+        consumer, delivered_ms, times = found
+        return PendingEntry(consumer, delivered_ms, times)
 
-    def take_consumer(self, name: bytes, now_ms: int) -> list[Any]:
+    def find_consumer(self, name: bytes) -> Consumer | None:
+        """Return a consumer, or None."""
+        stored = self._stored_consumer(name)
+        return None if stored is None else Consumer(stored)
+
+    def _stored_consumer(self, name: bytes) -> list[Any] | None:
+        consumers: list[list[Any]] = self._stored[_CONSUMERS]
+        self.pending.count_looked(len(consumers) // _NAMES_A_LOOK)
+        for consumer in consumers:
+            if consumer[_CONSUMER_NAME] == name:
+                return consumer
+        return None
+
+    def take_consumer(self, name: bytes, now_ms: int) -> Consumer:
         """Return a consumer, creating it if necessary."""
-        found = self.find_consumer(name)
-        if found is None:
-            found = [name, now_ms, -1, 0]
-            self._add_consumer(found)
-        return found
+        stored = self._stored_consumer(name)
+        return Consumer(self._add_consumer(name, now_ms, -1, 0) if stored is None else stored)
 
-    def take_over(self, consumer: list[Any], pending: list[tuple[bytes, int, int]]) -> None:
-        """Add a new consumer with pending entries that no other consumer has, each as (id, delivery time,
-        delivery count)."""
-        for id, now_ms, times in pending:
-            self.pending.put(id, [consumer[WHO], now_ms, times])
-            self.by_consumer.add(_prefix(consumer[WHO]) + id)
-        consumer[PENDING] = len(pending)
-        self._add_consumer(consumer)
+    def restore_consumer(
+        self, name: bytes, seen_ms: int, active_ms: int, pending: list[tuple[bytes, int, int]]
+    ) -> None:
+        """Add a new consumer with its pending entries, each as (id, delivery time, delivery count).
 
-    def _add_consumer(self, consumer: list[Any]) -> None:
-        self.plain[CONSUMERS].append(consumer)
+        No other consumer may have any of the ids.
+        """
+        for id, delivered_ms, times in pending:
+            self.pending.put(id, [name, delivered_ms, times])
+            self.by_consumer.add(_prefix(name) + id)
+        self._add_consumer(name, seen_ms, active_ms, len(pending))
+
+    def _add_consumer(self, name: bytes, seen_ms: int, active_ms: int, pending_count: int) -> list[Any]:
+        consumer: list[Any] = [name, seen_ms, active_ms, pending_count]
+        self._stored[_CONSUMERS].append(consumer)
         self._collection.size += weight(consumer)
+        return consumer
 
     def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
         """Make an entry pending for a consumer, taking it from any other consumer."""
         former = self.pending.put(id, [consumer, now_ms, times])
-        if former is not ABSENT and former[0] != consumer:
-            self.by_consumer.pop(_prefix(former[0]) + id)
-            self._count(former[0], -1)
-        if former is ABSENT or former[0] != consumer:
+        if former is not ABSENT and former[_OWNER] != consumer:
+            self.by_consumer.pop(_prefix(former[_OWNER]) + id)
+            self._count(former[_OWNER], -1)
+        if former is ABSENT or former[_OWNER] != consumer:
             self.by_consumer.add(_prefix(consumer) + id)
             self._count(consumer, 1)
 
@@ -297,8 +431,8 @@ class Group:
         former = self.pending.pop(id)
         if former is ABSENT:
             return False
-        self.by_consumer.pop(_prefix(former[0]) + id)
-        self._count(former[0], -1)
+        self.by_consumer.pop(_prefix(former[_OWNER]) + id)
+        self._count(former[_OWNER], -1)
         return True
 
     def of_consumer(self, name: bytes, first: bytes, last: bytes, count: int) -> list[bytes]:
@@ -312,20 +446,20 @@ class Group:
 
     def drop_consumer(self, name: bytes) -> int:
         """Delete a consumer and its pending entries; return how many were pending."""
-        consumer = self.find_consumer(name)
+        consumer = self._stored_consumer(name)
         if consumer is None:
             return 0
         ids = self.of_consumer(name, FIRST, LAST, len(self.pending))
         for id in ids:
             self.acknowledge(id)
-        self.plain[CONSUMERS].remove(consumer)
+        self._stored[_CONSUMERS].remove(consumer)
         self._collection.size -= weight(consumer)
         return len(ids)
 
     def _count(self, name: bytes, change: int) -> None:
-        consumer = self.find_consumer(name)
+        consumer = self._stored_consumer(name)
         if consumer is not None:
-            consumer[PENDING] += change
+            consumer[_PENDING_COUNT] += change
 
 
 def _prefix(consumer: bytes) -> bytes:

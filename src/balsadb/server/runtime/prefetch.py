@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.store.expiry_index import REFILL_ENTRIES
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
-from balsadb.kv.store.records import Record
+from balsadb.kv.store.records import VALUE, Record
 from balsadb.replica.prefetch import Prefetch
 from balsadb.storage.state.rocksdb import KEYS_AT_ONCE
 
@@ -29,7 +29,7 @@ def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
         return True
     for key, record in zip(keys, prefetch.base.get_many(keys), strict=True):
         if record is not None:
-            need, size = prefetch.needs[key], len(record[0])
+            need, size = prefetch.needs[key], len(record[VALUE])
             if need is _VALUE or (prefetch.room > 0 and (need is not _HEADER or size <= CACHED_BYTES_MAX)):
                 prefetch.room -= size
             else:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.store.records import VALUE
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES
 from balsadb.sim.failures import SafetyViolation
@@ -63,7 +64,7 @@ class Prober(Visitor):
     def finish(self) -> None:
         """Check the acknowledged and the rolled-back appends against the key's final value."""
         (record,) = self._world.reference.records(0, [RAISES])
-        value = b"" if record is None else record[0]
+        value = b"" if record is None else record[VALUE]
         assert isinstance(value, bytes)
         kept = {part + b"," for part in value.split(b",")}
         if lost := [one for one in self.acknowledged if one not in kept]:

@@ -25,7 +25,7 @@ import msgspec
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping, version_of
-from balsadb.kv.store.records import deadline_of, decode_record
+from balsadb.kv.store.records import VALUE, deadline_of, decode_record
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
@@ -213,7 +213,7 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, 
                     if deadline_ms := deadline_of(decoded):
                         checkpoint.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
                     # Expires at once, then moves to the first field's expiry time.
-                    if has_deadlines(decoded[0]):
+                    if has_deadlines(decoded[VALUE]):
                         checkpoint.set_expiry_entry(make_expiry_entry(1, name), True)
                 if checkpoint.size >= TABLE_BYTES:
                     store.write(checkpoint)

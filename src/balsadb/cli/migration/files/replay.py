@@ -27,6 +27,7 @@ from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.pages import STREAM, Collection
+from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.streams import FIRST, LAST, Stream
 
 _BLIND: Final = frozenset(
@@ -205,8 +206,8 @@ class Replay:
         space = self._scratch.space
         for key in _keys(argv, without=b"OW"):
             record = space.get(key)
-            if record is not None and isinstance(record[0], Collection) and record[0].kind == STREAM:
-                fields = Stream(space, record[0]).entries.get(LAST)
+            if record is not None and isinstance(record[VALUE], Collection) and record[VALUE].kind == STREAM:
+                fields = Stream(space, record[VALUE]).entries.get(LAST)
                 if isinstance(fields, list) and (reason := self._reason(fields)):
                     return reason
         return ""

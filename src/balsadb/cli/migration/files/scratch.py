@@ -34,8 +34,9 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
-from balsadb.kv.store.records import deadline_of
+from balsadb.kv.store.records import VALUE, deadline_of
 from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.hashes import field_deadline, field_value
 from balsadb.kv.types.streams import Stream
 from balsadb.storage.state.rocksdb import StateStore
 
@@ -155,7 +156,7 @@ class Scratch:
             for key in keys:
                 record = self.space.get(key)
                 assert record is not None
-                yield key, self._content(record[0]), self._date(deadline_of(record))
+                yield key, self._content(record[VALUE]), self._date(deadline_of(record))
                 self.step()
 
     def _date(self, deadline: int) -> int:
@@ -176,8 +177,10 @@ class Scratch:
         if value.kind == HASH:
             values = dict(all_items(tree))
             expiring = {field: found for field, found in values.items() if isinstance(found, list)}
-            values.update({field: found[0] for field, found in expiring.items()})
-            return Fields(values, {field: self._date(found[1]) for field, found in expiring.items()})
+            values.update({field: field_value(found) for field, found in expiring.items()})
+            return Fields(
+                values, {field: self._date(field_deadline(found)) for field, found in expiring.items()}
+            )
         return stream_content(self.space, Stream(self.space, value), all_items)
 
 

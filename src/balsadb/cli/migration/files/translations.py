@@ -14,7 +14,7 @@ from balsadb.kv.commands import streams
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.rdb.loading import NOBODY
 from balsadb.kv.types.btree import ABSENT
-from balsadb.kv.types.streams import DELIVERED, NAME, Group, Stream
+from balsadb.kv.types.streams import Group, Stream
 
 _KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
 """What becomes of pending entries when their entry is deleted, since Redis 8.2."""
@@ -138,7 +138,7 @@ def _trim(stream: Stream, threshold: list[bytes], policy: bytes) -> None:
 
 
 def _groups(stream: Stream) -> list[Group]:
-    return [group for plain in stream.groups if (group := stream.find_group(plain[NAME])) is not None]
+    return [group for name in stream.group_names if (group := stream.find_group(name)) is not None]
 
 
 def _release(stream: Stream, id: bytes, policy: bytes) -> bool:
@@ -148,7 +148,7 @@ def _release(stream: Stream, id: bytes, policy: bytes) -> bool:
             group.acknowledge(id)
     if policy != _ACKNOWLEDGED:
         return True
-    return all(id <= one.plain[DELIVERED] and one.pending.get(id) is ABSENT for one in _groups(stream))
+    return all(id <= one.delivered and one.pending.get(id) is ABSENT for one in _groups(stream))
 
 
 def _own_group(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
@@ -186,10 +186,10 @@ def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
     options = _options(argv[4:], {b"IDS": -1, b"RETRYCOUNT": 1, b"FORCE": 0})
     stream, group = _own_group(scratch, argv)
     for id in map(streams.take_id, options.get(b"IDS", [])):
-        former = group.pending.get(id)
-        if former is ABSENT and (b"FORCE" not in options or stream.entries.get(id) is ABSENT):
+        former = group.find_pending(id)
+        if former is None and (b"FORCE" not in options or stream.entries.get(id) is ABSENT):
             continue
-        times = 0 if former is ABSENT else former[2]
+        times = 0 if former is None else former.times
         times = {b"SILENT": max(0, times - 1), b"FATAL": INTEGER_MAX}.get(argv[3].upper(), times)
         times = int(options[b"RETRYCOUNT"][0]) if b"RETRYCOUNT" in options else times
         group.take_consumer(NOBODY, scratch.space.log_time_ms)

@@ -8,7 +8,7 @@ from typing import TypeAlias
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.reply import Publication
-from balsadb.kv.store.records import Record
+from balsadb.kv.store.records import VALUE, Record
 from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.watched import Reference
@@ -89,5 +89,5 @@ class Book:
 
 
 def _shown(record: Record) -> Shown:
-    value = record[0]
+    value = record[VALUE]
     return type_of(value).text, value if isinstance(value, bytes) else None
