@@ -41,7 +41,6 @@ from balsadb.kv.types.hashes import Hash, has_deadlines
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-_TYPES: Final = TYPES  # an imported name is looked up each time, compiled or not
 _NOTED_BYTES_MAX: Final = 4_096
 """A longer value is represented in the effects by its CRC, so that it is not copied."""
 
@@ -352,7 +351,7 @@ class Keyspace(RecordSpace):
             self.records.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
-        if 0 < former_ms < deadline_ms and self.level >= _TYPES:
+        if 0 < former_ms < deadline_ms and self.level >= TYPES:
             return  # extending a TTL is common; the old entry is moved when its time comes
         if former_ms != deadline_ms:
             if former_ms:

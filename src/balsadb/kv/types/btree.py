@@ -65,10 +65,6 @@ class _Absent:
 ABSENT: Final = _Absent()
 """Returned for a missing item. None can't be used, because it is the value of a set's member."""
 
-# An imported name is looked up each time, compiled or not.
-_left: Final = bisect_left
-_right: Final = bisect_right
-_UNKNOWN: Final = UNKNOWN
 
 _Path = list[tuple[bytes, int]]
 """A path from the root: each branch's storage key, and the index of the child that was taken."""
@@ -102,8 +98,8 @@ class Tree:
         self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
-            node = self._page(self._child(node, _right(node.firsts, key) - 1))
-        at = _left(node.keys, key)
+            node = self._page(self._child(node, bisect_right(node.firsts, key) - 1))
+        at = bisect_left(node.keys, key)
         if at == len(node.keys) or node.keys[at] != key:
             return ABSENT
         return node.values[at] if node.values else None
@@ -114,11 +110,11 @@ class Tree:
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
-            place = _right(node.firsts, key) - 1
+            place = bisect_right(node.firsts, key) - 1
             for earlier in range(place):
                 before += node.counts[earlier]
             node = self._page(self._child(node, place))
-        return before + _left(node.keys, key)
+        return before + bisect_left(node.keys, key)
 
     def at(self, position: int) -> tuple[bytes, Any]:
         """Return key and value of the item at a valid position. A list's items have an empty key."""
@@ -208,7 +204,7 @@ class Tree:
         it."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
-            name = self._child(node, _right(node.firsts, key) - 1)
+            name = self._child(node, bisect_right(node.firsts, key) - 1)
             page = self._space.store.known(name)
             if not isinstance(page, (Leaf, Branch)):
                 return name
@@ -236,7 +232,7 @@ class Tree:
         """Set the value of a key; return the old value, or ABSENT. Setting an equal float writes nothing."""
         self._space.effects.append((_PUT, key, value))
         path, name, leaf = self._path_to(key)
-        at = _left(leaf.keys, key)
+        at = bisect_left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
             self._insert(path, name, at, key, value)
             return ABSENT
@@ -247,7 +243,7 @@ class Tree:
     def add(self, key: bytes) -> bool:
         """Add a member to a tree without values; tell whether it is new."""
         path, name, leaf = self._path_to(key)
-        at = _left(leaf.keys, key)
+        at = bisect_left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
         self._space.effects.append((_PUT, key, None))
@@ -257,7 +253,7 @@ class Tree:
     def pop(self, key: bytes) -> Any:
         """Remove a key; return its value, or ABSENT."""
         path, name, leaf = self._path_to(key)
-        at = _left(leaf.keys, key)
+        at = bisect_left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
             return ABSENT
         value = leaf.values[at] if leaf.values else None
@@ -306,7 +302,7 @@ class Tree:
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):
-            place = _right(node.firsts, key) - 1
+            place = bisect_right(node.firsts, key) - 1
             path.append((name, place))
             name = self._child(node, place)
             node = self._page(name)
@@ -463,7 +459,7 @@ class Tree:
     def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
         """Update the size accounting after a leaf was edited. `size` and `patchable` are its values
         before."""
-        if self._collection.item_bytes != _UNKNOWN:
+        if self._collection.item_bytes != UNKNOWN:
             self._collection.item_bytes += leaf.size - size
         if not name:
             self._collection.size += leaf.size - size
@@ -499,7 +495,7 @@ class Tree:
         self._space.count_pages(-1)
         self._collection.pages -= 1
         if not self._collection.pages:
-            self._collection.item_bytes = _UNKNOWN
+            self._collection.item_bytes = UNKNOWN
 
 
 def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:
