@@ -16,7 +16,7 @@ MACHINE = (
         (
             "kv.state.keyspace:Keyspace.write_all",
             "spent += len(key) + len(value)\n",
-            "spent += len(key) + len(value)\n        self._put(key, (value, self.index, self.position))\n",
+            "spent += len(key) + len(value)\n        self._set(self.name(key), value, 0)\n",
         ),
     ),
     scripted(
