@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from balsadb.version import is_compiled
 from installed import LACKS
+from real_redis import real_redis
 
 # No test may depend on the clock, and Hypothesis by default fails one whose examples take long.
 settings.register_profile("full", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -68,3 +70,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("tests left out, and what they need")
         for what, count in Counter(lacking.values()).most_common():
             terminalreporter.write_line(f"{count:5} {what}")
+
+
+@pytest.fixture(scope="session")
+def redis_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+    """Start a Redis that keeps nothing, and return its port."""
+    with real_redis(tmp_path_factory.mktemp("redis")) as port:
+        yield port

@@ -5,7 +5,7 @@
 #   (umask 077; openssl rand -base64 32 > peer-secret; openssl rand -base64 32 > password)
 #   kubectl create secret generic balsadb --from-file=peer-secret --from-file=password
 #
-# A pod's ordinal is the id of its node: balsadb-1 is node 1, for ever, and its volume is that node's memory.
+# A pod's ordinal is the id of its node: balsadb-1 is node 1, forever, and its volume is that node's memory.
 # Nodes above 3 join by themselves, so `kubectl scale statefulset balsadb --replicas=5` makes five; to make
 # fewer, `balsadb member remove` the highest first. Never delete the volume of a node that is a member: an id
 # does not come back with an empty directory.

@@ -13,8 +13,8 @@ from balsadb.kv.store.metadata import (
     STATE_VERSION,
     STATE_VERSION_WITHOUT_USERS,
     StateMetadata,
-    decode_bookkeeping,
-    encode_bookkeeping,
+    decode_metadata,
+    encode_metadata,
 )
 from balsadb.kv.store.records import decode_record, encode_record
 from fuzz.kit import Target
@@ -22,11 +22,11 @@ from fuzz.kit import Target
 
 def _bookkeeping(data: bytes) -> str:
     try:
-        found = decode_bookkeeping(data)
+        found = decode_metadata(data)
     except LocalFault:
         return "bookkeeping refused"
     assert STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION
-    assert decode_bookkeeping(encode_bookkeeping(found)) == found
+    assert decode_metadata(encode_metadata(found)) == found
     return "bookkeeping taken"
 
 
@@ -97,7 +97,7 @@ def _some_users() -> bytes:
 
 SEEDS = (
     b"\0"
-    + encode_bookkeeping(
+    + encode_metadata(
         StateMetadata(
             STATE_VERSION, 9, 2, 10**12, (1, 2, 3), b"conf", ((1, 1, 5), (2, 3, 4)), ((4, b"ab"),), 7, 10**12
         )

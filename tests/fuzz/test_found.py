@@ -15,7 +15,7 @@ from balsadb.errors import DataError, LocalFault, ProtocolError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, decode_batch, encode_batch
 from balsadb.kv.state.sessions import decode_session
-from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, decode_bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, decode_metadata, encode_metadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.types import Configuration, Member
 from balsadb.storage.directory import meta
@@ -72,9 +72,9 @@ def test_a_configuration_with_an_address_that_is_no_text_is_refused():
 
 
 def test_bookkeeping_with_a_deeply_nested_field_more_is_refused():
-    found = encode_bookkeeping(StateMetadata(STATE_VERSION, 9, 2, 1, (1,), b"", (), (), 7, 1))
+    found = encode_metadata(StateMetadata(STATE_VERSION, 9, 2, 1, (1,), b"", (), (), 7, 1))
     with pytest.raises(LocalFault):
-        decode_bookkeeping(with_one_more(found))
+        decode_metadata(with_one_more(found))
 
 
 def test_a_session_with_a_deeply_nested_reply_is_refused():

@@ -1,8 +1,8 @@
-"""A state machine that is fed by hand, and a real Redis to compare with."""
+"""A state machine that is fed by hand."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
@@ -10,7 +10,6 @@ import pytest
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
-from real_redis import real_redis
 
 
 def plain(reply: Reply) -> Any:
@@ -78,10 +77,3 @@ class Fed:
 @pytest.fixture
 def fed() -> Fed:
     return Fed()
-
-
-@pytest.fixture(scope="session")
-def redis_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """Start a Redis that keeps nothing, and return its port."""
-    with real_redis(tmp_path_factory.mktemp("redis")) as port:
-        yield port

@@ -12,7 +12,7 @@ import pytest
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.types import EntryKind
 from balsadb.replica import ConnectionOrder, Request, RequestKind
 from kv.commands.test_expiry import ExpiryIndex
@@ -179,7 +179,7 @@ def test_the_next_start_knows_how_far_log_time_is_ahead():
     rig.replica.take_snapshot()
     rig.turn()
     rig.write()
-    bookkeeping = decode_bookkeeping(rig.base.data)
+    bookkeeping = decode_metadata(rig.base.data)
     assert abs(bookkeeping.ahead_ms - DAY_MS) <= 100
     later = Rig(1, (1,))
     later.machine.restore(rig.base, bookkeeping)

@@ -8,7 +8,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Removed
 from balsadb.raft.node import Node, Options, Recovered
@@ -49,7 +49,7 @@ def test_a_node_that_is_sent_a_state_has_missed_messages():
     write_checkpoint(base, checkpoint)
     assert not rig.replica.turn(0, 0, True).missed
     assert rig.replica.begin_install(1)
-    assert rig.replica.install(base, decode_bookkeeping(base.data))
+    assert rig.replica.install(base, decode_metadata(base.data))
     assert rig.replica.turn(0, 0, True).missed
     assert not rig.replica.turn(0, 0, True).missed
 

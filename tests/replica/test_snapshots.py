@@ -10,7 +10,7 @@ from balsadb.kv.protocol.batch import decode_batch, encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import (
     AppendResponse,
@@ -46,7 +46,7 @@ def state_of(*payloads: bytes, term: int = 1, noops: int = 10):
     while machine.store.key_count.count(checkpoint):
         pass
     write_checkpoint(base, checkpoint)
-    return base, decode_bookkeeping(base.data)
+    return base, decode_metadata(base.data)
 
 
 @pytest.fixture

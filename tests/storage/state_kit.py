@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, encode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, encode_metadata
 from balsadb.kv.store.records import encode_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
@@ -53,7 +53,7 @@ def make_state(path: Path, records: dict[bytes, bytes], held: StateMetadata | No
     file = store.batch()
     for key, value in sorted(records.items()):
         file.put(key, encode_record((value, 7, 0)))
-    file.bookkeeping(encode_bookkeeping(held or bookkeeping(len(records))))
+    file.bookkeeping(encode_metadata(held or bookkeeping(len(records))))
     store.write(file)
     store.close()
     return path

@@ -18,7 +18,7 @@ from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
@@ -184,7 +184,7 @@ class Machines:
             pass
 
     def _restart(self) -> None:
-        bookkeeping = decode_bookkeeping(self._base.data) if self._base.data else None
+        bookkeeping = decode_metadata(self._base.data) if self._base.data else None
         self.cold = StateMachine([1], self._base, bookkeeping, CACHE_BYTES)
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)

@@ -17,7 +17,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
     STATE_VERSION_WITHOUT_TYPES,
     STATE_VERSION_WITHOUT_USERS,
-    decode_bookkeeping,
+    decode_metadata,
 )
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed, plain, words
@@ -336,7 +336,7 @@ def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
     ruled.run(f"ONCE {id} 1 1 INCR a")
     assert machine.freeze().bookkeeping.version == STATE_VERSION_WITHOUT_TYPES
     write_all(machine, base)
-    ruled.machine = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data))
+    ruled.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data))
     assert ruled.machine.digest() == machine.digest()
     assert ruled.run(f"ONCE {id} 1 1 INCR a") == 1
     assert ruled.run(f"ONCE {id} 1 1 INCR a", "default").startswith("-SESSIONEXPIRED")

@@ -9,7 +9,7 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.replica.prefetch import ROUNDS_MAX
 
 
@@ -61,7 +61,7 @@ def base() -> MemoryBackend:
     ],
 )
 def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command):
-    machine = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     argv = [word.encode() for word in command.split()]
     rounds = 0
     while names := machine.cold_keys_of([argv]):
@@ -79,7 +79,7 @@ def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command)
 
 @pytest.mark.parametrize("command", ["LINDEX l", "LRANGE l", "ZRANGE z", "HGET h", "ZADD z", "LSET l"])
 def test_a_command_with_too_few_words_needs_no_page(base, command):
-    machine = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     argv = command.encode().split()
     machine.read([b"TYPE", argv[1]])
     assert machine.cold_keys_of([argv]) == []
@@ -88,7 +88,7 @@ def test_a_command_with_too_few_words_needs_no_page(base, command):
 def test_pages_of_many_elements_are_read_together(base):
     """Not one after the other: there are only so many rounds."""
     fields = [b"f%07d" % number for number in range(0, 20_000, 500)]
-    machine = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     rounds = []
     while names := machine.cold_keys_of([[b"HMGET", b"h", *fields]]):
         rounds.append(len(set(names)))
@@ -100,8 +100,8 @@ def test_pages_of_many_elements_are_read_together(base):
 
 def test_a_small_memory_changes_nothing_but_speed(base):
     draw = random.Random(4)
-    small = StateMachine([1], base.copy(), decode_bookkeeping(base.data), cache_bytes_max=20_000)
-    large = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    small = StateMachine([1], base.copy(), decode_metadata(base.data), cache_bytes_max=20_000)
+    large = StateMachine([1], base.copy(), decode_metadata(base.data))
     for index in range(2, 150):
         commands = [
             [b"HSET", b"h", b"f%07d" % draw.randrange(25_000), b"%d" % index],
@@ -118,7 +118,7 @@ def test_a_small_memory_changes_nothing_but_speed(base):
 
 def test_a_script_that_is_only_tried_out_is_not_kept(base):
     """Its entry may refuse it, and then the nodes that had to read pages first would know one more script."""
-    machine = StateMachine([1], base.copy(), decode_bookkeeping(base.data))
+    machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     before = machine.digest()
     argv = [b"EVAL", b"return redis.call('HGET', KEYS[1], 'f0000001')", b"1", b"h"]
     while names := machine.cold_keys_of([argv]):

@@ -14,7 +14,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import Fed, plain, words
 from kv.delta_model import write
 
@@ -39,7 +39,7 @@ class Timed(Fed):
         base = self.machine.store.base
         self.machine.freeze()
         write_checkpoints(self.machine)
-        self.machine = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data), cache_bytes)
+        self.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data), cache_bytes)
 
 
 def write_checkpoints(machine: StateMachine) -> None:

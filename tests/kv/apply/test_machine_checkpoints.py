@@ -12,7 +12,7 @@ from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import STATE_VERSION_WITHOUT_USERS, decode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION_WITHOUT_USERS, decode_metadata
 from kv.delta_model import write
 from kv.some_log import MEMBERS, SomeLog
 
@@ -44,7 +44,7 @@ def test_a_machine_that_starts_from_any_checkpoint_goes_on_as_if_it_had_never_st
     for index in checkpoints:
         LOG.apply(machine, index).freeze()
         write_all(machine, base)
-        again = StateMachine((7, 8), base.copy(), decode_bookkeeping(base.data), cache_bytes)
+        again = StateMachine((7, 8), base.copy(), decode_metadata(base.data), cache_bytes)
         assert again.digest() == machine.digest() == LOG.digest(index)
         assert len(again) == len(machine)
         assert LOG.apply(again, 60).digest() == LOG.digest(60)
@@ -71,7 +71,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     assert (checkpoint.bookkeeping.index, checkpoint.bookkeeping.version) == (35, STATE_VERSION_WITHOUT_USERS)
     found = StateMachine(())
     write_all(machine, base)
-    found.restore(base, decode_bookkeeping(base.data))
+    found.restore(base, decode_metadata(base.data))
     assert found.applied_index == 35
     assert (found.applied_term, found.log_time_ms, found.members, found.configuration) == before
     assert (found.origins, found._digests.kept) == (origins, digests)
@@ -84,7 +84,7 @@ def test_log_time_does_not_go_back_after_a_restore():
     machine.apply_empty(1, 1, 5_000)
     machine.freeze()
     write_all(machine, base)
-    again = StateMachine(MEMBERS, base, decode_bookkeeping(base.data))
+    again = StateMachine(MEMBERS, base, decode_metadata(base.data))
     again.apply_empty(2, 1, 4_000)
     assert again.log_time_ms == 5_000
 
@@ -97,7 +97,7 @@ def test_a_restored_machine_skips_what_ran_before_and_runs_what_comes_next():
         machine.apply_commands(index, 1, 0, encode_batch(1, 4, index, [[b"APPEND", b"k", b"x"]]))
     machine.freeze()
     write_all(machine, base)
-    again = StateMachine(MEMBERS, base, decode_bookkeeping(base.data))
+    again = StateMachine(MEMBERS, base, decode_metadata(base.data))
     assert again.origins == {1: Origin(4, 2)}
     with pytest.raises(InvariantError, match="entry 2 of term 1 was to be applied after entry 2"):
         again.apply_empty(2, 1, 0)
@@ -115,7 +115,7 @@ def test_restore_replaces_everything_there_was():
     machine = SomeLog(20, seed=9).apply(StateMachine(MEMBERS), 15)
     machine.freeze()
     SomeLog(20, seed=9).apply(machine, 20)
-    machine.restore(base, decode_bookkeeping(base.data))
+    machine.restore(base, decode_metadata(base.data))
     assert machine.digest() == LOG.digest(40)
     assert not machine.store.checkpoints
     assert LOG.apply(machine, 60).digest() == LOG.digest(60)

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.event_classes import parse_classes, show_classes
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from balsadb.sim.commands.generator import CALLABLE, CommandGenerator
 
 SILENT = {
@@ -249,7 +249,7 @@ def test_what_is_wanted_belongs_to_the_state(fed):
     fed.do("CONFIG.EVENTS KEA")
     assert fed.machine.digest() != before
     checkpoint = fed.machine.freeze()
-    found = StateMachine((), MemoryBackend(), decode_bookkeeping(encode_bookkeeping(checkpoint.bookkeeping)))
+    found = StateMachine((), MemoryBackend(), decode_metadata(encode_metadata(checkpoint.bookkeeping)))
     assert show_classes(found.events) == b"AKE"
 
 

@@ -17,7 +17,7 @@ from balsadb.kv.store.checkpoint import SLICE_KEYS
 from balsadb.kv.store.key_encoding import NAMED
 from balsadb.kv.store.lazy_free import PAGE_WORK
 from balsadb.kv.store.memory_backend import MemoryBackend, MemoryBatch
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.types.btree import LEAF_ITEMS, NODE_BYTES
 
 MANY = 100_000
@@ -65,7 +65,7 @@ def stored(kind: str, elements: int) -> MemoryBackend:
 
 def opened(kind: str, elements: int) -> tuple[StateMachine, MemoryBackend]:
     base = stored(kind, elements).copy()
-    return StateMachine([1], base, decode_bookkeeping(base.data)), base
+    return StateMachine([1], base, decode_metadata(base.data)), base
 
 
 CHANGES = {

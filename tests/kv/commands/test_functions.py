@@ -15,7 +15,7 @@ from balsadb.kv.protocol.limits import SCRIPTS_MAX, VALUE_BYTES_MAX
 from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.lua.runtime.values import Table
 from kv.apply.test_machine_checkpoints import write_all
 from kv.commands.test_against_redis import Redis
@@ -114,7 +114,7 @@ def test_they_are_in_checkpoints_and_digests(fed):
     base = MemoryBackend()
     fed.machine.freeze()
     write_all(fed.machine, base)
-    again = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data))
+    again = StateMachine([1, 2, 3], base, decode_metadata(base.data))
     assert again.digest() == digest
     assert again.read([b"FCALL_RO", b"read", b"1", b"k"]) == b"v"
 

@@ -7,7 +7,7 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import ITEM_BYTES, PAGE_BYTES, UNKNOWN, Collection, Leaf
 from balsadb.kv.types import sizes
 from kv.commands.test_element_costs import write_checkpoint
@@ -43,7 +43,7 @@ def item_bytes(fed: Fed) -> int:
 def restart(fed: Fed) -> None:
     base = MemoryBackend()
     write_checkpoint(fed.machine, base)
-    fed.machine = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data), cache_bytes_max=1)
+    fed.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data), cache_bytes_max=1)
 
 
 @pytest.mark.parametrize("kind", ADD)
@@ -122,6 +122,6 @@ def test_it_reads_a_bounded_part_of_the_collection(monkeypatch, level, room, mos
     fed, base = at_level(level), CountingBase()
     fed.batch(*[[b"RPUSH", b"key", b"x" * 10_000]] * 100)
     write_checkpoint(fed.machine, base)
-    fed.machine, base.reads = StateMachine([1, 2, 3], base, decode_bookkeeping(base.data)), 0
+    fed.machine, base.reads = StateMachine([1, 2, 3], base, decode_metadata(base.data)), 0
     assert fed.read("MEMORY USAGE key") == 643 + 100 * (10_000 + ITEM_BYTES)
     assert 0 < base.reads <= most

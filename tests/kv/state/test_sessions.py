@@ -21,7 +21,7 @@ from balsadb.kv.protocol.limits import (
 )
 from balsadb.kv.state.sessions import round_up
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import Fed, plain, words
 from kv.delta_model import write
 
@@ -69,7 +69,7 @@ def reborn(machine: StateMachine, base: MemoryBackend | None = None) -> StateMac
     write(base, checkpoint)
     machine.store.written(checkpoint)
     copy = base.copy()
-    return StateMachine([1, 2, 3], copy, decode_bookkeeping(copy.data))
+    return StateMachine([1, 2, 3], copy, decode_metadata(copy.data))
 
 
 class TestIds:
@@ -432,7 +432,7 @@ class TestCheckpoints:
         while timed.machine.store.key_count.count(checkpoint):
             pass
         write(base, checkpoint)
-        assert StateMachine([1], base, decode_bookkeeping(base.data)).digest() == digest
+        assert StateMachine([1], base, decode_metadata(base.data)).digest() == digest
 
     def test_a_checkpoint_writes_only_what_changed(self, timed):
         base = MemoryBackend()
@@ -463,7 +463,7 @@ class TestCheckpoints:
         for data in (b"", b"\x93\x01\x02\x03", base.stored_sessions[id.encode()][:-1]):
             base.stored_sessions[id.encode()] = data
             with pytest.raises(Exception, match="can't be read"):
-                StateMachine([1], base, decode_bookkeeping(base.data))
+                StateMachine([1], base, decode_metadata(base.data))
 
 
 class TestColdKeys:

@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import TYPE_NAMES
 from kv.apply.test_machine_checkpoints import write_all
 from kv.commands.test_against_redis import Upgraded
@@ -42,7 +42,7 @@ def test_keys_are_counted_by_type_through_all_commands_and_restarts(seed: int) -
         if step % 20 == 0:  # with nothing in memory a SET has to ask the disk what it overwrites
             ours.machine.freeze()
             write_all(ours.machine, base)
-            ours.machine = StateMachine([1], base, decode_bookkeeping(base.data))
+            ours.machine = StateMachine([1], base, decode_metadata(base.data))
         found: Counter[str] = Counter()
         for share in ours.machine.count_types():
             found[share.type] += share.keys

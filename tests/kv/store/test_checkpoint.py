@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from balsadb.errors import LocalFault
 from balsadb.kv.store import checkpoint as checkpoint_module
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
-from balsadb.kv.store.metadata import STATE_VERSION, decode_bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, decode_metadata, encode_metadata
 from balsadb.kv.store.records import decode_record, encode_record
 from kv.delta_model import bookkeeping, cells
 
@@ -32,7 +32,7 @@ class Noted:
         self.steps.append(("remove", key))
 
     def bookkeeping(self, data):
-        self.steps.append(("bookkeeping", decode_bookkeeping(data)))
+        self.steps.append(("bookkeeping", decode_metadata(data)))
 
 
 def built(checkpoint: Checkpoint) -> tuple[list[tuple[object, ...]], list[int]]:
@@ -91,19 +91,19 @@ def test_a_record_without_room_for_a_revision_is_refused(data):
     )
 )
 def test_bookkeeping_is_read_as_it_was_written(written):
-    assert decode_bookkeeping(encode_bookkeeping(written)) == written
+    assert decode_metadata(encode_metadata(written)) == written
 
 
 def test_bookkeeping_of_another_version_names_both():
     later = msgspec.structs.replace(bookkeeping(1), version=STATE_VERSION + 1)
     with pytest.raises(LocalFault, match=f"has version {STATE_VERSION + 1} and this BalsaDB reads"):
-        decode_bookkeeping(encode_bookkeeping(later))
+        decode_metadata(encode_metadata(later))
 
 
 @given(st.binary(max_size=40))
 def test_bytes_that_are_no_bookkeeping_are_refused(data):
     with pytest.raises(LocalFault):
-        decode_bookkeeping(data)
+        decode_metadata(data)
 
 
 def test_a_checkpoint_is_sorted_and_ends_with_its_bookkeeping(monkeypatch):

@@ -16,7 +16,7 @@ from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import Leaf
 from balsadb.kv.store.records import encode_record
 from balsadb.kv.types.btree import NODE_BYTES
@@ -65,7 +65,7 @@ class Node:
     def restart(self) -> None:
         self.write()
         base = self.base
-        bookkeeping = decode_bookkeeping(base.data) if isinstance(base, MemoryBackend) else base.bookkeeping
+        bookkeeping = decode_metadata(base.data) if isinstance(base, MemoryBackend) else base.bookkeeping
         self.machine = StateMachine([1], base, bookkeeping, self.cache_bytes)
 
 

@@ -15,9 +15,8 @@ SNAPSHOTS = (
         60,
         (
             "kv.store.checkpoint:Checkpoint.build",
-            "encode_bookkeeping(self.bookkeeping)",
-            'encode_bookkeeping(__import__("msgspec").structs.replace('
-            "self.bookkeeping, index=self.index + 1))",
+            "encode_metadata(self.bookkeeping)",
+            'encode_metadata(__import__("msgspec").structs.replace(self.bookkeeping, index=self.index + 1))',
         ),
         focus=CHECKPOINTS,
     ),
@@ -27,8 +26,8 @@ SNAPSHOTS = (
         60,
         (
             "kv.store.checkpoint:Checkpoint.build",
-            "encode_bookkeeping(self.bookkeeping)",
-            'encode_bookkeeping(__import__("msgspec").structs.replace('
+            "encode_metadata(self.bookkeeping)",
+            'encode_metadata(__import__("msgspec").structs.replace('
             "self.bookkeeping, index=max(0, self.index - 1)))",
         ),
         focus=CHECKPOINTS,

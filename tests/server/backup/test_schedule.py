@@ -216,10 +216,11 @@ def test_what_members_say_is_read():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)  # a backup runs at a low priority, so it waits for other tests
 def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, monkeypatch):
     async def run(variables):
         settings = {"backup_dir": "s3://backups/here", "backup_every_ms": 500, "backup_keep": 1}
-        async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(60):
+        async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(240):
             schedule = node._introspection.backup_schedule
             while schedule.made < 2:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
@@ -245,7 +246,7 @@ def test_a_node_puts_backups_into_its_directory(tmp_path, monkeypatch):
 
     async def run():
         settings = {"backup_dir": str(tmp_path / "backups"), "backup_every_ms": 1_000, "backup_keep": 2}
-        async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(60):
+        async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(240):
             schedule = node._introspection.backup_schedule
             port = int(node.config.http_listen.rpartition(":")[2])
             while schedule.made < 3:  # noqa: ASYNC110

@@ -11,7 +11,7 @@ from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.sessions import Session
 from balsadb.kv.store.expiry_index import make_expiry_entry
-from balsadb.kv.store.metadata import encode_bookkeeping
+from balsadb.kv.store.metadata import encode_metadata
 from balsadb.kv.store.pages import HASH, Collection, make_leaf
 from balsadb.kv.store.records import encode_record
 from balsadb.lua import Library
@@ -87,7 +87,7 @@ def test_a_hash_whose_fields_expire_goes_with_the_last_one(tmp_path):
     store = StateStore(str(tmp_path / "state"))
     batch = store.batch()
     batch.put(b"h", encode_record((Collection(HASH, [fields, deadlines]), 7, 0)))
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(1)))
+    batch.bookkeeping(encode_metadata(bookkeeping(1)))
     store.write(batch)
     write_backup(str(tmp_path / "file"), store, 5)
     store.close()
@@ -106,7 +106,7 @@ def test_keys_expire_in_the_new_cluster_when_they_would_have_in_the_old_one(tmp_
     for key, deadline in ((b"a", 1_700_000_005_000), (b"b", 1_700_000_003_000)):
         batch.put(key, encode_record((b"v", 7, 0, deadline)))
     batch.put(b"c", encode_record((b"v", 7, 0)))
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(3)))
+    batch.bookkeeping(encode_metadata(bookkeeping(3)))
     batch.set_expiry_entry(make_expiry_entry(3, b"stale"), True)
     store.write(batch)
     write_backup(str(tmp_path / "file"), store, 5)

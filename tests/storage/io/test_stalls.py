@@ -8,7 +8,7 @@ import pytest
 # In a process of its own, since the threads of other tests would count.
 SCRIPT = """
 import queue, threading
-from balsadb.storage import stalls
+from balsadb.storage.io import stalls
 
 stalls.LOOK_SECONDS = 0.01
 told, stuck = queue.Queue(), threading.Event()

@@ -28,7 +28,7 @@ BEFORE, LAST = 36, 80
 PROGRAM = """
 import os, signal, sys
 from kv.some_log import MEMBERS, SomeLog
-from balsadb.kv import checkpoint as checkpoint_module
+from balsadb.kv.store import checkpoint as checkpoint_module
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.storage.state.rocksdb import StateStore
 

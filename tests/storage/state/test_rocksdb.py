@@ -20,7 +20,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.store import expiry_index, read_cache
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from balsadb.kv.store.records import encode_record
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state import rocksdb as state_module
@@ -50,7 +50,7 @@ class Backend:
 
     def bookkeeping(self, base):
         if self.kind == "memory":
-            return decode_bookkeeping(base.data) if base.data else None
+            return decode_metadata(base.data) if base.data else None
         return base.bookkeeping
 
     def close(self) -> None:
@@ -78,7 +78,7 @@ def put(base, index: int = 1, **records: bytes | None) -> None:
             batch.remove(key.encode())
         else:
             batch.put(key.encode(), encode_record((value, index, 0)))
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(index)))
+    batch.bookkeeping(encode_metadata(bookkeeping(index)))
     base.write(batch)
 
 
@@ -108,7 +108,7 @@ def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base
     batch = base.batch()
     for key in sorted(keys):
         batch.put(key, encode_record((key[::-1], 2**62, 2**30 - 1)))
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(1)))
+    batch.bookkeeping(encode_metadata(bookkeeping(1)))
     base.write(batch)
     assert list(base.sorted_items()) == [(key, (key[::-1], 2**62, 2**30 - 1)) for key in sorted(keys)]
     assert all(base.get(key) == (key[::-1], 2**62, 2**30 - 1) for key in keys)
@@ -118,12 +118,12 @@ def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base
 def test_sessions_stand_beside_the_keys_and_change_in_the_same_batch(backend, base):
     batch = base.batch()
     batch.put(b"s", encode_record((b"1", 1, 0)))
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(1)))
+    batch.bookkeeping(encode_metadata(bookkeeping(1)))
     for id in (b"", b"a", b"b\xff"):
         batch.put_session(id, b"of " + id)
     assert base.write(batch) is not False
     batch = base.batch()
-    batch.bookkeeping(encode_bookkeeping(bookkeeping(2)))
+    batch.bookkeeping(encode_metadata(bookkeeping(2)))
     batch.remove_session(b"")
     batch.put_session(b"a", b"new")
     batch.remove_session(b"nobody")

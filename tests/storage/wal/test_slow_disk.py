@@ -34,12 +34,12 @@ int fdatasync(int descriptor) { return slowly("fdatasync", descriptor); }
 """
 PROGRAM = """
 import os, sys, threading, time
-from balsadb.kv.store.metadata import STATE_VERSION, Bookkeeping, encode_bookkeeping
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, encode_metadata
 from balsadb.storage.state.rocksdb import StateStore
 
 path, sync_ms = sys.argv[1:]
 state = StateStore(path)
-state_of_1 = encode_bookkeeping(Bookkeeping(STATE_VERSION, 1, 1, 0, (1,), b"", (), ()))
+state_of_1 = encode_metadata(StateMetadata(STATE_VERSION, 1, 1, 0, (1,), b"", (), ()))
 
 
 def write():

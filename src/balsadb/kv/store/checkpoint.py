@@ -21,7 +21,7 @@ from typing import Final, Protocol
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
 from balsadb.kv.store.key_encoding import Range, is_page, patch_name
-from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping
+from balsadb.kv.store.metadata import StateMetadata, encode_metadata
 from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import Record, encode_record
 
@@ -182,7 +182,7 @@ class Checkpoint:
                     _put(batch, key, cell)
         self.size = size
         yield
-        batch.bookkeeping(encode_bookkeeping(self.bookkeeping))
+        batch.bookkeeping(encode_metadata(self.bookkeeping))
         yield from self._build_sessions(batch)
         for entries in _in_order(self.expiry_changes):
             yield

@@ -74,7 +74,7 @@ _DECODER: Final = Decoder(StateMetadata)
 _FIELDS_WITHOUT_ROBUST: Final = StateMetadata.__struct_fields__.index("checksum")
 
 
-def decode_bookkeeping(data: bytes) -> StateMetadata:
+def decode_metadata(data: bytes) -> StateMetadata:
     """Decode stored metadata. Raises LocalFault if it is corrupt or has an unknown version."""
     try:
         found = _DECODER.decode(data)
@@ -88,7 +88,7 @@ def decode_bookkeeping(data: bytes) -> StateMetadata:
     return found
 
 
-def encode_bookkeeping(bookkeeping: StateMetadata) -> bytes:
+def encode_metadata(bookkeeping: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
     if bookkeeping.version < STATE_VERSION:
         return msgspec.msgpack.encode(msgspec.structs.astuple(bookkeeping)[:_FIELDS_WITHOUT_ROBUST])

@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from balsadb.errors import DataError, StorageError
 from balsadb.kv.store.memory_backend import MemoryBackend, MemoryBatch
-from balsadb.kv.store.metadata import StateMetadata, decode_bookkeeping
+from balsadb.kv.store.metadata import StateMetadata, decode_metadata
 from balsadb.raft.types import Index
 from balsadb.sim.env.disk import Disk
 
@@ -35,7 +35,7 @@ class SimulatedStore:
     @property
     def bookkeeping(self) -> StateMetadata | None:
         """The metadata of the latest written checkpoint."""
-        return decode_bookkeeping(self.base.data) if self.base.data else None
+        return decode_metadata(self.base.data) if self.base.data else None
 
     @property
     def is_behind(self) -> bool:
@@ -100,7 +100,7 @@ class SimulatedState:
         """The metadata of the latest durable checkpoint. Raises DataError if the store is corrupt."""
         if self._damaged:
             raise DataError("state", None, "a power loss took what was never synced", "")
-        return decode_bookkeeping(self.base.data) if self.base.data else None
+        return decode_metadata(self.base.data) if self.base.data else None
 
     def write(self, base: MemoryBackend, batch: MemoryBatch) -> None:
         """Write a checkpoint, durably."""
@@ -110,7 +110,7 @@ class SimulatedState:
         self._in_progress = None
         base.write(batch)
         if base is self.base:
-            self._written(decode_bookkeeping(batch.data).index)
+            self._written(decode_metadata(batch.data).index)
 
     def open(self, path: str = "") -> SimulatedStore:
         """Open the store at `path`, or the current one by default."""

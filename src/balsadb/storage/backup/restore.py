@@ -24,7 +24,7 @@ import msgspec
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.store.expiry_index import make_expiry_entry
-from balsadb.kv.store.metadata import StateMetadata, encode_bookkeeping, version_of
+from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
 from balsadb.kv.store.records import VALUE, deadline_of, decode_record
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
@@ -220,7 +220,7 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, 
                     checkpoint = store.batch()
         if reader.summary != summary:
             raise StorageError(f"{backup}: the backup changed while it was restored")
-        checkpoint.bookkeeping(encode_bookkeeping(bookkeeping))
+        checkpoint.bookkeeping(encode_metadata(bookkeeping))
         store.write(checkpoint)
     finally:
         store.close()

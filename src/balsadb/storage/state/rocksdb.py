@@ -36,7 +36,7 @@ from rocksdict import (
 
 from balsadb.errors import DataError, LocalFault
 from balsadb.kv.store.key_encoding import is_page
-from balsadb.kv.store.metadata import StateMetadata, decode_bookkeeping
+from balsadb.kv.store.metadata import StateMetadata, decode_metadata
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.raft.types import Index
@@ -187,7 +187,7 @@ class StateStore:
     def bookkeeping(self) -> StateMetadata | None:
         """The metadata of the newest checkpoint; None if there is none."""
         data = self._do("read", lambda: self._database.get(BOOKKEEPING))
-        return None if data is None else decode_bookkeeping(data)
+        return None if data is None else decode_metadata(data)
 
     # ------------------------------------------------------------------ reads
 
