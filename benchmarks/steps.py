@@ -67,8 +67,8 @@ class _Cutter:
 
     def checkpoint(self) -> None:
         """Take a checkpoint and write it to disk."""
-        bookkeeping = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
-        checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(bookkeeping))
+        metadata = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
+        checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(metadata))
         while keys := self.store.key_count.uncounted(checkpoint):
             present = self._timed("count", "worker", lambda: self.state.count_present(keys))
             self._timed("note count", "loop", lambda: self.store.key_count.counted(checkpoint, keys, present))  # noqa: B023

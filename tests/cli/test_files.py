@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import msgspec
 import pytest
 from fake_node import FakeNode
-from state_kit import CLUSTER, CLUSTER_TEXT, RECORDS, NodeDirectory, bookkeeping, command, make_state
+from state_kit import CLUSTER, CLUSTER_TEXT, RECORDS, NodeDirectory, command, make_state, metadata
 
 import s3_server
 from balsadb.cli.backup.source import find_http_ports
@@ -210,7 +210,7 @@ def into(directory):
 def save(directory, name, day, index=9, cluster=b"\x11" * 16):
     """Put a backup of a cluster into a directory."""
     configuration = encode_configuration(msgspec.structs.replace(CLUSTER, cluster_id=cluster))
-    held = bookkeeping(len(RECORDS), index, configuration=configuration)
+    held = metadata(len(RECORDS), index, configuration=configuration)
     store = StateStore(str(make_state(directory.parent / name, RECORDS, held)), read_only=True)
     write_backup(str(directory / name), store, (19_999 + day) * 86_400_000)
     store.close()
@@ -358,7 +358,7 @@ def test_restore_takes_the_servers_own_configuration_file(run, file, tmp_path):
 
 
 def test_inspect_shows_identity_log_and_state(run, node):
-    node.state(RECORDS, bookkeeping(len(RECORDS), index=2, term=1))
+    node.state(RECORDS, metadata(len(RECORDS), index=2, term=1))
     status, out, err = run("inspect", node.path)
     assert (status, err) == (0, "")
     for part in (
@@ -490,7 +490,7 @@ def test_a_full_temporary_directory_is_named(run, node, tmp_path, monkeypatch):
     def full(source, target):
         raise OSError(28, "No space left on device", source, None, target)
 
-    node.state(RECORDS, bookkeeping(len(RECORDS), index=2, term=1))
+    node.state(RECORDS, metadata(len(RECORDS), index=2, term=1))
     monkeypatch.setattr("shutil.copyfile", full)
     flags = "--id", 1, "--cluster", "1=db1:8001", "--data-dir", tmp_path / "new"
     status, _, said = run("restore", node.path, *flags)

@@ -24,7 +24,7 @@ from pathlib import Path
 import pytest
 
 sys.path.append(str(Path(__file__).parent.parent / "storage"))
-from state_kit import NodeDirectory, bookkeeping, make_state, membership, start
+from state_kit import NodeDirectory, make_state, membership, metadata, start
 
 import fake_bucket
 from balsadb.errors import UsageError
@@ -120,7 +120,7 @@ def sources(tmp_path_factory):
     path = tmp_path_factory.mktemp("sources")
     (path / "backups").mkdir()
     for name, records, index in (("older", dict([*RECORDS.items()][1:]), 8), ("newest", RECORDS, 9)):
-        make_state(path / name, records, bookkeeping(len(records), index))
+        make_state(path / name, records, metadata(len(records), index))
         with closing(StateStore(str(path / name))) as store:
             write_backup(f"{path}/backups/{name}.balsa", store, index * 1000)
             copy = Outgoing.make(store, f"{path}/copy")
@@ -131,7 +131,7 @@ def sources(tmp_path_factory):
     ]
     node = NodeDirectory(path / "node")
     node.write(*(membership(index, 4) for index in range(1, 10)), state=HardState(4, 1, 9))
-    node.state(RECORDS, bookkeeping(len(RECORDS)))
+    node.state(RECORDS, metadata(len(RECORDS)))
     return path, [encode_transfer(frame) for frame in (copy.offer, *chunks)]
 
 

@@ -1,4 +1,4 @@
-"""What stands in the state on disk: bookkeeping, records and sessions."""
+"""What stands in the state on disk: metadata, records and sessions."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from balsadb.kv.store.records import decode_record, encode_record
 from fuzz.kit import Target
 
 
-def _bookkeeping(data: bytes) -> str:
+def _metadata(data: bytes) -> str:
     try:
         found = decode_metadata(data)
     except LocalFault:
-        return "bookkeeping refused"
+        return "metadata refused"
     assert STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION
     assert decode_metadata(encode_metadata(found)) == found
-    return "bookkeeping taken"
+    return "metadata taken"
 
 
 def _record(data: bytes) -> str:
@@ -60,7 +60,7 @@ def _users(data: bytes) -> str:
     return "users taken"
 
 
-_KINDS = (_bookkeeping, _record, _session, _users)
+_KINDS = (_metadata, _record, _session, _users)
 
 
 def target(data: bytes) -> str:

@@ -71,7 +71,7 @@ def test_a_configuration_with_an_address_that_is_no_text_is_refused():
         decode_configuration(payload.replace(b"host", b"ho\xff\xff"))
 
 
-def test_bookkeeping_with_a_deeply_nested_field_more_is_refused():
+def test_metadata_with_a_deeply_nested_field_more_is_refused():
     found = encode_metadata(StateMetadata(STATE_VERSION, 9, 2, 1, (1,), b"", (), (), 7, 1))
     with pytest.raises(LocalFault):
         decode_metadata(with_one_more(found))

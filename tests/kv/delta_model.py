@@ -22,8 +22,8 @@ VALUES = st.binary(max_size=6) | st.just(b"x" * 700)
 CACHE_BYTES = st.sampled_from([0, 500, 2_000, 1_000_000])
 
 
-def bookkeeping(index: int, **changes: Any) -> StateMetadata:
-    """Bookkeeping as a machine at `index` would make it."""
+def metadata(index: int, **changes: Any) -> StateMetadata:
+    """Metadata as a machine at `index` would make it."""
     fields: dict[str, Any] = {
         "version": STATE_VERSION,
         "index": index,
@@ -186,7 +186,7 @@ class DeltaModel(RuleBasedStateMachine):
     @rule()
     def freeze(self) -> None:
         changed = len(self.store.buffer.changes)
-        checkpoint = self.store.freeze(bookkeeping(self.revision))
+        checkpoint = self.store.freeze(metadata(self.revision))
         assert (len(checkpoint.changes), len(self.store.buffer.changes), self.store.buffer.changed_bytes) == (
             changed,
             0,
@@ -209,7 +209,7 @@ class DeltaModel(RuleBasedStateMachine):
         store.written(checkpoint)
         self.written, self.written_hints = self.frozen.pop(0)
         assert self.base.expiry_entries(b"", 1_000) == sorted(self.written_hints)
-        assert checkpoint.bookkeeping.keys == len(self.written)
+        assert checkpoint.metadata.keys == len(self.written)
         assert list(self.base.sorted_items()) == sorted(self.written.items())
 
     @precondition(lambda self: self.written)

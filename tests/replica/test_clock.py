@@ -179,11 +179,11 @@ def test_the_next_start_knows_how_far_log_time_is_ahead():
     rig.replica.take_snapshot()
     rig.turn()
     rig.write()
-    bookkeeping = decode_metadata(rig.base.data)
-    assert abs(bookkeeping.ahead_ms - DAY_MS) <= 100
+    metadata = decode_metadata(rig.base.data)
+    assert abs(metadata.ahead_ms - DAY_MS) <= 100
     later = Rig(1, (1,))
-    later.machine.restore(rig.base, bookkeeping)
-    assert later.machine.ahead_ms == bookkeeping.ahead_ms
+    later.machine.restore(rig.base, metadata)
+    assert later.machine.ahead_ms == metadata.ahead_ms
 
 
 def test_time_that_has_passed_since_the_last_tick_counts():

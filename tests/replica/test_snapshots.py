@@ -35,7 +35,7 @@ def commands(index: int, payload: bytes, term: int = 1) -> Entry:
 
 
 def state_of(*payloads: bytes, term: int = 1, noops: int = 10):
-    """A state that applied these payloads in its first entries; returns base, bookkeeping."""
+    """A state that applied these payloads in its first entries; returns base, metadata."""
     base = MemoryBackend()
     machine = StateMachine((1, 2, 3), base)
     for index, payload in enumerate(payloads, 1):

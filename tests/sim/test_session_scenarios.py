@@ -74,7 +74,7 @@ def test_a_reply_survives_a_snapshot_a_restart_of_all_and_an_install_on_a_wiped_
         for _ in range(60):
             lab.one(2, size=700)
         lab.run(500)
-        assert lab.servers[leader].state.bookkeeping is not None  # a snapshot holds the session
+        assert lab.servers[leader].state.metadata is not None  # a snapshot holds the session
         lab.servers[victim].state.lose()
         lab.restart(victim)
         assert lab.wait(lambda: lab.servers[victim].installs > 0, ANSWER_MS)

@@ -113,7 +113,7 @@ def main(path, point, way):
     current = states.current()
     store = StateStore(current.path)
     files.cleanup = store.close
-    held = store.bookkeeping
+    held = store.metadata
     wal, recovered = open_log(
         files, directory.wal_path, directory.meta.store_id, OPTIONS, held, current.installed
     )

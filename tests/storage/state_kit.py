@@ -31,8 +31,8 @@ RECORDS = {b"": b"empty key", b"a": b"1", b"b": b"", b"c" * 300: bytes(1000)}
 SMALL = WalOptions(segment_bytes=8192)
 
 
-def bookkeeping(keys: int, index: int = 9, term: int = 4, **changes) -> StateMetadata:
-    """The bookkeeping of a cluster that has lived a little."""
+def metadata(keys: int, index: int = 9, term: int = 4, **changes) -> StateMetadata:
+    """The metadata of a cluster that has lived a little."""
     whole = StateMetadata(
         version=STATE_VERSION,
         index=index,
@@ -53,7 +53,7 @@ def make_state(path: Path, records: dict[bytes, bytes], held: StateMetadata | No
     file = store.batch()
     for key, value in sorted(records.items()):
         file.put(key, encode_record((value, 7, 0)))
-    file.bookkeeping(encode_metadata(held or bookkeeping(len(records))))
+    file.metadata(encode_metadata(held or metadata(len(records))))
     store.write(file)
     store.close()
     return path
@@ -138,14 +138,14 @@ class NodeDirectory:
 
 
 def start(path: Path, node: int = 1, cluster: str = CLUSTER_TEXT) -> StateMetadata | None:
-    """Open a data directory as a node's start does, close it, and return the state's bookkeeping."""
+    """Open a data directory as a node's start does, close it, and return the state's metadata."""
     files = OsFiles()
     directory = DataDirectory.open(str(path), files, node, cluster)
     try:
         current = StateDirectory(files, directory.state_path).current()
         store = StateStore(current.path)
         try:
-            held = store.bookkeeping
+            held = store.metadata
             wal, _ = open_log(
                 files, directory.wal_path, directory.meta.store_id, SMALL, held, current.installed
             )

@@ -400,7 +400,7 @@ class Executor:
         self.installing = True
         return True
 
-    def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None) -> bool:
+    def install(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> bool:
         """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
@@ -408,7 +408,7 @@ class Executor:
 
         False: ignored, because this node has applied as much meanwhile.
         """
-        state, node, proposals = bookkeeping, self._node, self._proposals
+        state, node, proposals = metadata, self._node, self._proposals
         self.installing = False
         configuration = node.configuration
         if state.configuration:

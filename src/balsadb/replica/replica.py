@@ -405,7 +405,7 @@ class Replica:
         """
         return self._executor.begin_install(index)
 
-    def install(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> bool:
+    def install(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> bool:
         """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
@@ -413,7 +413,7 @@ class Replica:
 
         False: ignored, because this node has applied as much meanwhile.
         """
-        return self._executor.install(base, bookkeeping, sessions)
+        return self._executor.install(base, metadata, sessions)
 
     def peer_up(self, peer: NodeId, distance_us: int = 0) -> None:
         """Note that messages can reach `peer` again; what it may have missed is sent again (rule P3).

@@ -213,7 +213,7 @@ class Server:
         options = WalOptions(
             segment_bytes=self._segment_bytes, tail_bytes_max=rng.choice((1, 1_000, 100_000))
         )
-        state = self.state.bookkeeping
+        state = self.state.metadata
         wal, recovered = open_log(
             self.disk, directory.wal_path, directory.meta.store_id, options, state, self.state.installed
         )
@@ -231,7 +231,7 @@ class Server:
         initial = self._initial()
         known = self.joins or initial
         ever = {*known.everyone(), *known.removed}
-        state = self.state.bookkeeping
+        state = self.state.metadata
         if state is not None and state.configuration:
             initial = decode_configuration(state.configuration)
         node = Node(
@@ -546,7 +546,7 @@ class Server:
         compact its log.
         """
         assert self.replica is not None
-        state = self.state.bookkeeping
+        state = self.state.metadata
         if index > max(self.replica.machine.applied_index, state.index if state else 0):
             what = f"server {self.id} acknowledges the state of {index}, which it has not got"
             raise SafetyViolation("durability", what, servers=(self.id,))

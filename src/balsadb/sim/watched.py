@@ -102,7 +102,7 @@ class WatchedMachine(StateMachine):
         self,
         members: tuple[NodeId, ...],
         base: Backend,
-        bookkeeping: StateMetadata | None,
+        metadata: StateMetadata | None,
         cache_bytes_max: int,
         watch: Callable[[int, int, bytes], None],
         order: AppliedOrder,
@@ -110,16 +110,16 @@ class WatchedMachine(StateMachine):
         bugs: Bugs,
     ) -> None:
         """The first server to apply an entry also applies it to `reference`."""
-        super().__init__(members, base, bookkeeping, cache_bytes_max)
+        super().__init__(members, base, metadata, cache_bytes_max)
         self._watch = watch
         self._order = order
         self._reference = reference
         self._bugs = bugs
 
-    def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
+    def restore(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> None:
         """Restore the state from a checkpoint or a snapshot."""
-        super().restore(base, bookkeeping, sessions)
-        self.restored_index = bookkeeping.index
+        super().restore(base, metadata, sessions)
+        self.restored_index = metadata.index
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
         """Run a batch. An injected exception comes after all commands have made their changes: the worst

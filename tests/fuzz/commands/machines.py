@@ -184,8 +184,8 @@ class Machines:
             pass
 
     def _restart(self) -> None:
-        bookkeeping = decode_metadata(self._base.data) if self._base.data else None
-        self.cold = StateMachine([1], self._base, bookkeeping, CACHE_BYTES)
+        metadata = decode_metadata(self._base.data) if self._base.data else None
+        self.cold = StateMachine([1], self._base, metadata, CACHE_BYTES)
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)
 

@@ -334,7 +334,7 @@ def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
     ruled.set_user("alice", "on +@all ~*")
     id = ruled.run("SESSION OPEN n 1000000").decode()
     ruled.run(f"ONCE {id} 1 1 INCR a")
-    assert machine.freeze().bookkeeping.version == STATE_VERSION_WITHOUT_TYPES
+    assert machine.freeze().metadata.version == STATE_VERSION_WITHOUT_TYPES
     write_all(machine, base)
     ruled.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data))
     assert ruled.machine.digest() == machine.digest()
@@ -352,7 +352,7 @@ def test_a_digest_covers_the_users(ruled):
 
 def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
     assert encode_batch(1, 1, 1, [[b"GET", b"a"]])[0] == 1
-    assert ruled.machine.freeze().bookkeeping.version == STATE_VERSION_WITHOUT_USERS
+    assert ruled.machine.freeze().metadata.version == STATE_VERSION_WITHOUT_USERS
     asked = encode_batch(1, 1, 1, [[b"GET", b"a"]], [Caller(0, 1, b"alice", 5)])
     assert asked[0] == 2
     batch = decode_batch(asked)

@@ -182,7 +182,7 @@ def test_trying_a_command_to_find_its_pages_changes_nothing_and_never_raises(com
     log = Log()
     log.run("SESSION OPEN n 60000", "RPUSH list" + " x" * 200)
     log.checkpoint()
-    machine = StateMachine([1], log.base, log.machine.freeze().bookkeeping)
+    machine = StateMachine([1], log.base, log.machine.freeze().metadata)
     machine.read(words("LLEN list"))
     before = machine.digest()
     machine.cold_keys(encode_batch(1, 1, 3, [words(command)]))

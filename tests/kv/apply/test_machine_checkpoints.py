@@ -68,7 +68,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     origins, digests = deepcopy(machine.origins), dict(machine._digests.kept)
     LOG.apply(machine, 60)
     assert (machine.applied_term, machine.members) != (before[0], before[2])
-    assert (checkpoint.bookkeeping.index, checkpoint.bookkeeping.version) == (35, STATE_VERSION_WITHOUT_USERS)
+    assert (checkpoint.metadata.index, checkpoint.metadata.version) == (35, STATE_VERSION_WITHOUT_USERS)
     found = StateMachine(())
     write_all(machine, base)
     found.restore(base, decode_metadata(base.data))

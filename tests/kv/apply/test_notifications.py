@@ -249,7 +249,7 @@ def test_what_is_wanted_belongs_to_the_state(fed):
     fed.do("CONFIG.EVENTS KEA")
     assert fed.machine.digest() != before
     checkpoint = fed.machine.freeze()
-    found = StateMachine((), MemoryBackend(), decode_metadata(encode_metadata(checkpoint.bookkeeping)))
+    found = StateMachine((), MemoryBackend(), decode_metadata(encode_metadata(checkpoint.metadata)))
     assert show_classes(found.events) == b"AKE"
 
 

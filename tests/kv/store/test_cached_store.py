@@ -11,7 +11,7 @@ from balsadb.kv.store import expiry_index, key_count, read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.records import encode_record
-from kv.delta_model import DeltaModel, bookkeeping, in_memory, records, write
+from kv.delta_model import DeltaModel, in_memory, metadata, records, write
 
 
 class Watched(MemoryBackend):
@@ -32,7 +32,7 @@ class Watched(MemoryBackend):
 
 def written(store, base) -> None:
     """Bring everything to the base."""
-    checkpoint = store.freeze(bookkeeping(1))
+    checkpoint = store.freeze(metadata(1))
     while store.key_count.count(checkpoint):
         pass
     write(base, checkpoint)
@@ -90,14 +90,14 @@ def test_keys_set_blindly_are_counted_when_their_checkpoint_is_built_and_every_l
 ):
     store = store_over(base, a=b"1", b=b"2")
     store.put(b"a", (b"x", 2, 0))
-    first = store.freeze(bookkeeping(2))
+    first = store.freeze(metadata(2))
     store.put(b"c", (b"y", 3, 0))
-    second = store.freeze(bookkeeping(3))
+    second = store.freeze(metadata(3))
     store.put(b"b", (b"z", 4, 0))
     assert not store.key_count.count(first)
-    assert (first.bookkeeping.keys, second.bookkeeping.keys) == (2, 3)
+    assert (first.metadata.keys, second.metadata.keys) == (2, 3)
     assert not store.key_count.count(second)
-    assert (first.bookkeeping.keys, second.bookkeeping.keys) == (2, 3)
+    assert (first.metadata.keys, second.metadata.keys) == (2, 3)
     assert len(store) == 3
 
 
@@ -106,12 +106,12 @@ def test_counting_goes_by_slices(base, monkeypatch):
     store = store_over(base, a=b"1", b=b"2", c=b"3")
     for key in (b"a", b"b", b"c", b"d", b"e"):
         store.put(key, (b"x", 2, 0))
-    checkpoint = store.freeze(bookkeeping(2))
+    checkpoint = store.freeze(metadata(2))
     looks = []
     while store.key_count.count(checkpoint):
         looks.append(len(base.looks))
     assert looks == [2, 4]
-    assert checkpoint.bookkeeping.keys == 5
+    assert checkpoint.metadata.keys == 5
 
 
 def test_a_key_is_read_from_the_base_once(base):
@@ -166,7 +166,7 @@ def test_without_room_a_written_checkpoint_is_forgotten_but_what_changed_since_i
     store = CachedStore(base, 0, 0)
     store.put(b"a", (b"1", 1, 0))
     store.put(b"b", (b"1", 1, 1))
-    first = store.freeze(bookkeeping(1))
+    first = store.freeze(metadata(1))
     store.put(b"a", (b"2", 2, 0))
     while store.key_count.count(first):
         pass
@@ -182,7 +182,7 @@ def test_what_lies_in_a_frozen_checkpoint_is_never_forgotten(base, monkeypatch):
     monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", 1)
     store = store_over(base, cache_bytes=0, a=b"old", b=b"old")
     store.put(b"a", (b"new", 2, 0))
-    store.freeze(bookkeeping(2))
+    store.freeze(metadata(2))
     assert store.get(b"b") == (b"old", 1, 0)  # its generation pushes out whatever may go
     assert store.get(b"a") == (b"new", 2, 0)
 
@@ -199,7 +199,7 @@ def test_a_removal_that_is_not_written_is_not_forgotten_with_an_earlier_one(base
     written(store, base)
     store.remove(b"k")
     if frozen:
-        store.freeze(bookkeeping(3))
+        store.freeze(metadata(3))
     for number in range(9):  # groups that push out whatever may go
         assert store.get(b"other-%d" % number) is None
     assert store.get(b"k") is None
@@ -271,7 +271,7 @@ def test_nothing_is_known_to_be_on_disk_after_everything_was_cleared_or_replaced
 def test_a_frozen_checkpoint_does_not_change_any_more(base):
     store = CachedStore(base, 0, 1_000)
     store.put(b"a", (b"1", 1, 0))
-    checkpoint = store.freeze(bookkeeping(1))
+    checkpoint = store.freeze(metadata(1))
     store.put(b"a", (b"2", 2, 0))
     store.put(b"b", (b"2", 2, 1))
     assert (checkpoint.index, records(checkpoint.changes.items())) == (1, {b"a": (b"1", 1, 0)})
@@ -292,7 +292,7 @@ def test_a_key_that_is_set_again_and_again_takes_one_place_until_the_next_checkp
     first = store.table.shard(b"a")[b"a"]
     store.put(b"a", (b"2", 2, 0))
     assert store.table.shard(b"a")[b"a"] is store.buffer.changes[b"a"] is first
-    store.freeze(bookkeeping(1))
+    store.freeze(metadata(1))
     store.put(b"a", (b"3", 3, 0))
     assert store.table.shard(b"a")[b"a"] is store.buffer.changes[b"a"] is not first
 
@@ -304,13 +304,13 @@ def test_the_size_of_a_checkpoint_counts_every_write_to_it(base):
     assert store.buffer.changed_bytes == 24
     store.remove(b"key")
     assert store.buffer.changed_bytes == 27
-    assert store.freeze(bookkeeping(1)).size == 27
+    assert store.freeze(metadata(1)).size == 27
 
 
 def test_only_the_oldest_checkpoint_is_written_next(base):
     store = CachedStore(base, 0, 1_000)
-    store.freeze(bookkeeping(1))
-    second = store.freeze(bookkeeping(2))
+    store.freeze(metadata(1))
+    second = store.freeze(metadata(2))
     with pytest.raises(InvariantError, match="the checkpoint at 2 is written and is not the oldest"):
         store.written(second)
 
@@ -319,7 +319,7 @@ def test_another_base_takes_the_place_of_everything(base):
     """Rule C4: pending checkpoint, delta and cache of the old state are discarded."""
     store = store_over(base, a=b"1")
     store.put(b"b", (b"2", 2, 0))
-    store.freeze(bookkeeping(2))
+    store.freeze(metadata(2))
     store.put(b"c", (b"3", 3, 0))
     assert store.get(b"a") is not None
     other = Watched()

@@ -12,7 +12,7 @@ from balsadb.kv.store import read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.memory_backend import MemoryBackend
-from kv.delta_model import bookkeeping, in_memory, write
+from kv.delta_model import in_memory, metadata, write
 
 STEPS = 500
 
@@ -83,7 +83,7 @@ class History:
 
     def freeze(self) -> None:
         if len(self.store.checkpoints) < 4:
-            self.store.freeze(bookkeeping(self.revision))
+            self.store.freeze(metadata(self.revision))
             self.frozen.append(dict(self.model))
 
     def count(self) -> None:
@@ -102,7 +102,7 @@ class History:
             pass
         write(self.base, checkpoint)
         self.store.written(checkpoint)
-        assert checkpoint.bookkeeping.keys == len(held)
+        assert checkpoint.metadata.keys == len(held)
         assert dict(self.base.sorted_items()) == held
 
     def read_ahead(self) -> None:

@@ -19,7 +19,7 @@ from kv.delta_model import in_memory
 KEYS = 5 * SLICE_KEYS
 
 
-def bookkeeping(index: int) -> StateMetadata:
+def metadata(index: int) -> StateMetadata:
     return StateMetadata(STATE_VERSION, index, 1, 0, (1,), b"", (), ())
 
 
@@ -45,7 +45,7 @@ def test_a_large_checkpoint_is_forgotten_a_slice_at_a_time():
     base = MemoryBackend()
     store = CachedStore(base, 0, 0)
     set_keys(store, 1)
-    write(store, base, store.freeze(bookkeeping(1)))
+    write(store, base, store.freeze(metadata(1)))
     left = [known(store)]
     while store.cache.trim():
         left.append(known(store))
@@ -58,7 +58,7 @@ def test_what_changes_while_a_checkpoint_is_being_forgotten_stays():
     base = MemoryBackend()
     store = CachedStore(base, 0, 0)
     set_keys(store, 1)
-    write(store, base, store.freeze(bookkeeping(1)))
+    write(store, base, store.freeze(metadata(1)))
     set_keys(store, 2)
     while store.cache.trim():
         pass
@@ -70,7 +70,7 @@ def test_a_new_base_is_not_mixed_with_what_was_still_to_be_forgotten():
     base = MemoryBackend()
     store = CachedStore(base, 0, 0)
     set_keys(store, 1)
-    write(store, base, store.freeze(bookkeeping(1)))
+    write(store, base, store.freeze(metadata(1)))
     store.restore(MemoryBackend(), 0)
     set_keys(store, 2)
     while store.cache.trim():
@@ -84,10 +84,10 @@ def overwritten_blindly() -> tuple[CachedStore, Checkpoint, MemoryBackend]:
     base = MemoryBackend()
     before = CachedStore(base, 0, 0)
     set_keys(before, 1)
-    write(before, base, before.freeze(bookkeeping(1)))
+    write(before, base, before.freeze(metadata(1)))
     store = CachedStore(base, KEYS, 0)
     set_keys(store, 2)
-    return store, store.freeze(bookkeeping(2)), base
+    return store, store.freeze(metadata(2)), base
 
 
 def test_keys_that_were_looked_up_elsewhere_are_counted_once():
@@ -97,7 +97,7 @@ def test_keys_that_were_looked_up_elsewhere_are_counted_once():
         store.key_count.counted(checkpoint, keys, base.count_present(keys))
         slices += 1
     assert slices == KEYS // COUNTED_KEYS
-    assert checkpoint.bookkeeping.keys == len(store) == KEYS
+    assert checkpoint.metadata.keys == len(store) == KEYS
 
 
 def test_keys_that_were_counted_meanwhile_are_not_counted_again():
@@ -106,7 +106,7 @@ def test_keys_that_were_counted_meanwhile_are_not_counted_again():
     present = base.count_present(keys)
     assert len(store) == KEYS
     store.key_count.counted(checkpoint, keys, present)
-    assert checkpoint.bookkeeping.keys == len(store) == KEYS
+    assert checkpoint.metadata.keys == len(store) == KEYS
 
 
 def test_reading_alone_keeps_memory_within_the_bound():
@@ -116,7 +116,7 @@ def test_reading_alone_keeps_memory_within_the_bound():
     keys = [b"key:%d" % number for number in range(16 * SLICE_KEYS)]
     for key in keys:
         before.put(key, (b"v", 1, 0))
-    write(before, base, before.freeze(bookkeeping(1)))
+    write(before, base, before.freeze(metadata(1)))
     store = CachedStore(base, len(keys), 0)
     for start in range(0, len(keys), 4 * SLICE_KEYS):
         some = keys[start : start + 4 * SLICE_KEYS]
@@ -137,16 +137,16 @@ def test_all_keys_are_removed_by_a_mark_and_those_on_disk_with_the_next_checkpoi
     store = CachedStore(base, 0, 0)
     set_keys(store, 1)
     hint_all(store)
-    write(store, base, store.freeze(bookkeeping(1)))
+    write(store, base, store.freeze(metadata(1)))
     store.clear()
     store.put(b"after", (b"v", 2, 0))
     assert (len(store.buffer.changes), len(store), store.get(b"key:7")) == (1, 1, None)
-    checkpoint = store.freeze(bookkeeping(2))
+    checkpoint = store.freeze(metadata(2))
     assert (len(checkpoint.changes), len(checkpoint.expiry_changes), checkpoint.cleared) == (1, 0, True)
     write(store, base, checkpoint)
     assert list(base.records) == [b"after"]
     assert base.expiry_index == set()
-    assert checkpoint.bookkeeping.keys == 1
+    assert checkpoint.metadata.keys == 1
     while store.cache.trim():
         pass
     assert store.get(b"key:7") is None
@@ -157,10 +157,10 @@ def test_keys_that_a_checkpoint_counts_late_don_t_count_after_all_were_removed()
     store, checkpoint, base = overwritten_blindly()
     store.clear()
     store.put(b"after", (b"v", 3, 0))
-    later = store.freeze(bookkeeping(3))
+    later = store.freeze(metadata(3))
     while keys := store.key_count.uncounted(checkpoint):
         store.key_count.counted(checkpoint, keys, base.count_present(keys))
-    assert (checkpoint.bookkeeping.keys, later.bookkeeping.keys, len(store)) == (KEYS, 1, 1)
+    assert (checkpoint.metadata.keys, later.metadata.keys, len(store)) == (KEYS, 1, 1)
     write(store, base, checkpoint)
     assert store.get(b"key:7") is None
     write(store, base, later)
@@ -243,7 +243,7 @@ def test_a_slice_is_short_work_when_the_keys_of_a_checkpoint_have_changed_again(
 
     store = CachedStore(MemoryBackend(), 0, 1 << 20)
     set_keys(store, 1)
-    checkpoint = store.freeze(bookkeeping(1))
+    checkpoint = store.freeze(metadata(1))
     checkpoint.layer.changes = Counted(checkpoint.changes)
     set_keys(store, 2)
     assert len(store.slice(b"", 10)[0]) == 10
@@ -266,7 +266,7 @@ def test_slices_have_the_newest_of_each_key_through_all_checkpoints(changes, cou
         elif change == "remove" and deadlines.pop(key, None):
             store.remove(key)
         elif change == "freeze":
-            store.freeze(bookkeeping(index))
+            store.freeze(metadata(index))
         elif change == "write" and store.checkpoints:
             write(store, base, store.checkpoints[0])
         elif change == "scan":

@@ -14,7 +14,7 @@ from balsadb.kv.store import checkpoint as checkpoint_module
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.store.metadata import STATE_VERSION, decode_metadata, encode_metadata
 from balsadb.kv.store.records import decode_record, encode_record
-from kv.delta_model import bookkeeping, cells
+from kv.delta_model import cells, metadata
 
 NUMBERS = st.integers(0, 2**62)
 
@@ -31,8 +31,8 @@ class Noted:
     def remove(self, key):
         self.steps.append(("remove", key))
 
-    def bookkeeping(self, data):
-        self.steps.append(("bookkeeping", decode_metadata(data)))
+    def metadata(self, data):
+        self.steps.append(("metadata", decode_metadata(data)))
 
 
 def built(checkpoint: Checkpoint) -> tuple[list[tuple[object, ...]], list[int]]:
@@ -79,7 +79,7 @@ def test_a_record_without_room_for_a_revision_is_refused(data):
 
 @given(
     st.builds(
-        bookkeeping,
+        metadata,
         NUMBERS,
         term=NUMBERS,
         log_time_ms=NUMBERS,
@@ -90,46 +90,46 @@ def test_a_record_without_room_for_a_revision_is_refused(data):
         keys=NUMBERS,
     )
 )
-def test_bookkeeping_is_read_as_it_was_written(written):
+def test_metadata_is_read_as_it_was_written(written):
     assert decode_metadata(encode_metadata(written)) == written
 
 
-def test_bookkeeping_of_another_version_names_both():
-    later = msgspec.structs.replace(bookkeeping(1), version=STATE_VERSION + 1)
+def test_metadata_of_another_version_names_both():
+    later = msgspec.structs.replace(metadata(1), version=STATE_VERSION + 1)
     with pytest.raises(LocalFault, match=f"has version {STATE_VERSION + 1} and this BalsaDB reads"):
         decode_metadata(encode_metadata(later))
 
 
 @given(st.binary(max_size=40))
-def test_bytes_that_are_no_bookkeeping_are_refused(data):
+def test_bytes_that_are_no_metadata_are_refused(data):
     with pytest.raises(LocalFault):
         decode_metadata(data)
 
 
-def test_a_checkpoint_is_sorted_and_ends_with_its_bookkeeping(monkeypatch):
+def test_a_checkpoint_is_sorted_and_ends_with_its_metadata(monkeypatch):
     """Rule C1: keys in order, and the applied index in the same batch."""
     monkeypatch.setattr(checkpoint_module, "SLICE_KEYS", 4)
     keys = [b"%03d" % number for number in range(30)]
     random.Random(1).shuffle(keys)
     changes = {key: None if key.endswith(b"7") else (b"v" + key, 5, 1) for key in keys}
-    steps, sizes = built(Checkpoint(bookkeeping(9, keys=27), cells(changes), set(), 0))
+    steps, sizes = built(Checkpoint(metadata(9, keys=27), cells(changes), set(), 0))
     expected = [
         ("remove", key) if changes[key] is None else ("put", key, changes[key]) for key in sorted(changes)
     ]
-    assert steps == [*expected, ("bookkeeping", bookkeeping(9, keys=27))]
+    assert steps == [*expected, ("metadata", metadata(9, keys=27))]
     assert max(sizes) <= 5
 
 
 def test_an_empty_checkpoint_still_brings_its_index():
-    steps, _ = built(Checkpoint(bookkeeping(4), {}, set(), 0))
-    assert steps == [("bookkeeping", bookkeeping(4))]
+    steps, _ = built(Checkpoint(metadata(4), {}, set(), 0))
+    assert steps == [("metadata", metadata(4))]
 
 
 def test_no_slice_handles_more_keys_than_its_bound():
     """A slice is too short to be noticed on the event loop."""
     count = 5 * SLICE_KEYS + 17
     changes = {b"%08d" % (number * 7919 % 100_000): (b"", 1, 0) for number in range(count)}
-    steps, sizes = built(Checkpoint(bookkeeping(1), cells(changes), set(), 0))
+    steps, sizes = built(Checkpoint(metadata(1), cells(changes), set(), 0))
     assert len(steps) == len(changes) + 1
     assert len(sizes) >= 2 * 5
     assert max(sizes) <= SLICE_KEYS + 1

@@ -65,8 +65,8 @@ class Node:
     def restart(self) -> None:
         self.write()
         base = self.base
-        bookkeeping = decode_metadata(base.data) if isinstance(base, MemoryBackend) else base.bookkeeping
-        self.machine = StateMachine([1], base, bookkeeping, self.cache_bytes)
+        metadata = decode_metadata(base.data) if isinstance(base, MemoryBackend) else base.metadata
+        self.machine = StateMachine([1], base, metadata, self.cache_bytes)
 
 
 def some_change(rng: random.Random) -> list[bytes]:
@@ -131,7 +131,7 @@ def test_rocksdb_has_the_same_and_a_backup_gets_whole_pages(tmp_path) -> None:
         assert any(is_patch(name) for name, _ in store.slice(b"", 10_000)[0])
         records = [(stored_key(name), encode_record(one)) for name, one in node.machine.store.sorted_items()]
         assert list(store.raw_records()) == records
-        assert len(records) == store.bookkeeping.keys
+        assert len(records) == store.metadata.keys
     finally:
         store.close()
 

@@ -131,7 +131,7 @@ def test_frozen_pages_never_change():
     tree = Tree(space, space.own(KEY, HASH))
     for number in range(1_000):
         tree.put(b"%d" % number, b"old")
-    checkpoint = machine.store.freeze(machine.freeze().bookkeeping)
+    checkpoint = machine.store.freeze(machine.freeze().metadata)
     first = machine.store.checkpoints[0]
     before = {name: encode_record(cell.record()) for name, cell in first.changes.items()}
     tree = Tree(space, space.own(KEY, HASH))

@@ -83,21 +83,21 @@ COLLECTIONS = (
         "databases are not part of a checkpoint",
         "C2",
         100,
-        ("kv.apply.machine:StateMachine._bookkeeping", "databases.plain() if level else ()", "()"),
+        ("kv.apply.machine:StateMachine._metadata", "databases.plain() if level else ()", "()"),
         focus=TYPES,
     ),
     mutant(
         "collections get the names of others after a start",
         "C2",
         100,
-        ("kv.apply.machine:StateMachine._bookkeeping", "databases.last_id if level else 0", "0"),
+        ("kv.apply.machine:StateMachine._metadata", "databases.last_id if level else 0", "0"),
         focus=TYPES,
     ),
     mutant(
         "scripts are not part of a checkpoint",
         "C2",
         100,
-        ("kv.apply.machine:StateMachine._bookkeeping", "self._space.scripts.plain()", "()"),
+        ("kv.apply.machine:StateMachine._metadata", "self._space.scripts.plain()", "()"),
         focus=TYPES,
     ),
     mutant(
@@ -113,7 +113,7 @@ COLLECTIONS = (
         100,
         (
             "kv.apply.machine:StateMachine._load",
-            "self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)",
+            "self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)",
             "pass",
         ),
         focus=TYPES,

@@ -130,14 +130,14 @@ FEED_BUGS = (
         "changes are passed over in silence after an installed state",
         "C4",
         40,
-        ("kv.apply.machine:StateMachine._load", "self._space.history.begin(bookkeeping.index)", "pass"),
+        ("kv.apply.machine:StateMachine._load", "self._space.history.begin(metadata.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
         "after a start a node claims to know all changes",
         "C4",
         40,
-        ("kv.apply.machine:StateMachine._load", "history.begin(bookkeeping.index)", "history.begin(0)"),
+        ("kv.apply.machine:StateMachine._load", "history.begin(metadata.index)", "history.begin(0)"),
         focus=CALM,
     ),
     mutant(

@@ -36,7 +36,7 @@ SESSIONS = (
         "a checkpoint does not know when the term began",
         "S6",
         40,
-        ("kv.apply.machine:StateMachine._bookkeeping", "term_time_ms=self.sessions.term_ms,", ""),
+        ("kv.apply.machine:StateMachine._metadata", "term_time_ms=self.sessions.term_ms,", ""),
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(

@@ -15,8 +15,8 @@ SNAPSHOTS = (
         60,
         (
             "kv.store.checkpoint:Checkpoint.build",
-            "encode_metadata(self.bookkeeping)",
-            'encode_metadata(__import__("msgspec").structs.replace(self.bookkeeping, index=self.index + 1))',
+            "encode_metadata(self.metadata)",
+            'encode_metadata(__import__("msgspec").structs.replace(self.metadata, index=self.index + 1))',
         ),
         focus=CHECKPOINTS,
     ),
@@ -26,9 +26,9 @@ SNAPSHOTS = (
         60,
         (
             "kv.store.checkpoint:Checkpoint.build",
-            "encode_metadata(self.bookkeeping)",
+            "encode_metadata(self.metadata)",
             'encode_metadata(__import__("msgspec").structs.replace('
-            "self.bookkeeping, index=max(0, self.index - 1)))",
+            "self.metadata, index=max(0, self.index - 1)))",
         ),
         focus=CHECKPOINTS,
     ),
@@ -44,7 +44,7 @@ SNAPSHOTS = (
         "C1, P2",
         60,
         (
-            "kv.apply.machine:StateMachine._bookkeeping",
+            "kv.apply.machine:StateMachine._metadata",
             "tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items()))",
             "()",
         ),
@@ -54,7 +54,7 @@ SNAPSHOTS = (
         "log time is left out of the state",
         "C2, S6",
         60,
-        ("kv.apply.machine:StateMachine._bookkeeping", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
+        ("kv.apply.machine:StateMachine._metadata", "log_time_ms=self.log_time_ms", "log_time_ms=0"),
         focus=CHECKPOINTS,
     ),
     mutant(

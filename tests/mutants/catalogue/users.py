@@ -30,7 +30,7 @@ USERS = (
         "users are not part of a checkpoint",
         "C1",
         40,
-        ("kv.apply.machine:StateMachine._bookkeeping", "users=self._users.data,", ""),
+        ("kv.apply.machine:StateMachine._metadata", "users=self._users.data,", ""),
         focus=AT_WORK | {"small_checkpoints": True, "crashes": 60.0},
     ),
     scripted(

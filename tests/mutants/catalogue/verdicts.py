@@ -28,7 +28,7 @@ VERDICTS = (
         "what has raised is not rolled back",
         "S9",
         30,
-        ("kv.apply.machine:StateMachine._load", "self.store.restore(base, bookkeeping.keys)", "pass"),
+        ("kv.apply.machine:StateMachine._load", "self.store.restore(base, metadata.keys)", "pass"),
         focus=RAISING,
     ),
     scripted(
@@ -41,6 +41,6 @@ VERDICTS = (
         "a checkpoint forgets the checksum",
         "S10",
         30,
-        ("kv.apply.machine:StateMachine._bookkeeping", "checksum=self.checksum,", ""),
+        ("kv.apply.machine:StateMachine._metadata", "checksum=self.checksum,", ""),
     ),
 )

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 sys.path.append(str(Path(__file__).parents[2] / "storage"))
-from state_kit import RECORDS, bookkeeping, make_state
+from state_kit import RECORDS, make_state, metadata
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.backup.taking import Backups, Unavailable
@@ -114,7 +114,7 @@ def test_the_frames_are_a_whole_state_that_a_receiver_can_check(server, tmp_path
         incoming.verify()
         received = StateStore(str(tmp_path / "received" / "incoming" / "files"), read_only=True)
         assert {key: record[0] for key, record in received.sorted_items()} == RECORDS
-        assert received.bookkeeping == bookkeeping(len(RECORDS))
+        assert received.metadata == metadata(len(RECORDS))
         received.close()
         assert server.copies == []
         assert server.checkpoints_wanted == 0  # the state was new enough

@@ -67,10 +67,10 @@ class FakeReplica:
         self.busy -= 1
         return self.busy < 0 and index > self.machine.applied_index
 
-    def install(self, base, bookkeeping, sessions):
+    def install(self, base, metadata, sessions):
         assert len(sessions) == 0
-        self.installed.append(bookkeeping.index)
-        self.machine.applied_index = bookkeeping.index
+        self.installed.append(metadata.index)
+        self.machine.applied_index = metadata.index
         return True
 
 
@@ -163,7 +163,7 @@ class Receiver:
 
     def digest(self) -> bytes:
         store = self.checkpoints.store
-        return StateMachine((), store, store.bookkeeping).digest()
+        return StateMachine((), store, store.metadata).digest()
 
 
 class _Door(asyncio.Protocol):
@@ -448,7 +448,7 @@ def test_a_copy_is_still_of_use_while_the_log_begins_right_behind_it(tmp_path):
 def test_a_copy_that_the_log_does_not_continue_any_more_is_replaced(tmp_path):
     async def act(sender, receiver):
         await sender.send(3)
-        machine = StateMachine((), sender.store, sender.store.bookkeeping)
+        machine = StateMachine((), sender.store, sender.store.metadata)
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
         sender.replica.node.first_index = 42
@@ -466,7 +466,7 @@ def test_a_copy_that_one_follower_is_being_sent_stays_when_another_one_needs_a_n
         sender.sender.send(2, 0)
         while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
-        machine = StateMachine((), sender.store, sender.store.bookkeeping)
+        machine = StateMachine((), sender.store, sender.store.metadata)
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
         sender.sender.send(3, 45)
@@ -487,7 +487,7 @@ def test_a_copy_that_is_too_old_for_a_follower_is_replaced(tmp_path):
 
     async def act(sender, receiver):
         await sender.send(3)
-        machine = StateMachine((), sender.store, sender.store.bookkeeping)
+        machine = StateMachine((), sender.store, sender.store.metadata)
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
         await sender.send(2, least=45)

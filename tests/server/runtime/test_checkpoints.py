@@ -110,7 +110,7 @@ def test_checkpoints_are_written_one_after_another_in_order(tmp_path):
         await made.until(3)
         assert made.told == [(10, 77), (25, 77), (40, 77)]
         assert (made.writer.written, made.wakes) == (3, 3)
-        again = StateMachine((), made.store, made.store.bookkeeping)
+        again = StateMachine((), made.store, made.store.metadata)
         assert again.digest() == LOG.digest(40)
 
     writing(tmp_path, act)
@@ -123,7 +123,7 @@ def test_the_machine_goes_on_while_a_checkpoint_is_written(tmp_path):
             LOG.apply(made.machine, index)
             await asyncio.sleep(0)
         await made.until(1)
-        assert StateMachine((), made.store, made.store.bookkeeping).digest() == LOG.digest(20)
+        assert StateMachine((), made.store, made.store.metadata).digest() == LOG.digest(20)
         assert made.machine.digest() == LOG.digest(39)
 
     writing(tmp_path, act)
@@ -246,10 +246,10 @@ def test_stopping_finishes_the_write_under_way_and_begins_no_other(tmp_path):
         while not begun:  # noqa: ASYNC110
             await asyncio.sleep(0)
         await made.writer.stop()
-        assert made.store.bookkeeping.index == 10
+        assert made.store.metadata.index == 10
         for _ in range(50):
             await asyncio.sleep(0)
-        assert (made.store.bookkeeping.index, made.told) == (10, [])
+        assert (made.store.metadata.index, made.told) == (10, [])
 
     writing(tmp_path, act)
 

@@ -97,7 +97,7 @@ def test_the_disk_is_waited_for_in_worker_threads_alone(tmp_path):
         bench.checkpoint(2)
         await bench.until(lambda: bench.done == [1, 2])
         assert len(bench.store) == KEYS
-        assert bench.state.bookkeeping.keys == KEYS
+        assert bench.state.metadata.keys == KEYS
 
     state = run(tmp_path, use)
     assert state.counting

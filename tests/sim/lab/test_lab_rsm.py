@@ -163,7 +163,7 @@ def test_snapshot_4c_a_restart_from_the_state(seed):
             assert finish(lab, [lab.start(leader)]) == [number]
         lab.check_log_bytes()
         leader = restart_all(lab)
-        assert all(server.state.bookkeeping is not None for server in lab.servers.values())
+        assert all(server.state.metadata is not None for server in lab.servers.values())
         assert finish(lab, [lab.start(leader)]) == [101]
         assert read_everywhere(lab) == 101
         lab.check_log_bytes()

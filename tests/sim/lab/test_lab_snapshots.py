@@ -35,7 +35,7 @@ def test_snapshot_basic_no_server_that_keeps_up_is_sent_a_state(seed):
             assert lab.all_applied(calls, 3, AGREEMENT_MS)
             lab.one(3, size=SIZE)
             lab.check_log_bytes()
-        assert all(server.state.bookkeeping is not None for server in lab.servers.values())
+        assert all(server.state.metadata is not None for server in lab.servers.values())
         assert (lab.states_sent, lab.installs) == (0, 0)
 
 
@@ -108,7 +108,7 @@ def test_snapshot_all_crash(seed):
             lab.restart(*lab.servers)
             assert lab.one(3, size=SIZE) >= before + 1
             lab.check_log_bytes()
-        assert all(server.state.bookkeeping is not None for server in lab.servers.values())
+        assert all(server.state.metadata is not None for server in lab.servers.values())
 
 
 def test_snapshot_init_a_state_outlives_two_restarts(seed):
@@ -121,7 +121,7 @@ def test_snapshot_init_a_state_outlives_two_restarts(seed):
         for _ in range(2):
             lab.crash(*lab.servers)
             lab.restart(*lab.servers)
-            states = [server.state.bookkeeping for server in lab.servers.values()]
+            states = [server.state.metadata for server in lab.servers.values()]
             assert all(states)
             indexes.append([state.index for state in states])
             lab.one(3, size=SIZE)

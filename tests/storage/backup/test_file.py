@@ -7,7 +7,7 @@ import struct
 import msgspec
 import pytest
 from google_crc32c import extend, value
-from state_kit import CLUSTER, RECORDS, bookkeeping, make_state
+from state_kit import CLUSTER, RECORDS, make_state, metadata
 
 from balsadb.errors import DataError, StorageError
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
@@ -20,7 +20,7 @@ from balsadb.storage.state.rocksdb import StateStore
 def make_backup(directory, records=None, name="file", **changes):
     """Make a state, back it up, and return the file's path."""
     records = RECORDS if records is None else records
-    state = make_state(directory / f"state of {name}", records, bookkeeping(len(records), **changes))
+    state = make_state(directory / f"state of {name}", records, metadata(len(records), **changes))
     store = StateStore(str(state), read_only=True)
     try:
         write_backup(str(directory / name), store, created_ms=5)
@@ -234,7 +234,7 @@ def test_another_kind_of_file_is_named():
 
 
 def test_a_state_that_lacks_keys_is_not_backed_up(tmp_path):
-    state = make_state(tmp_path / "state", RECORDS, bookkeeping(5))
+    state = make_state(tmp_path / "state", RECORDS, metadata(5))
     store = StateStore(str(state), read_only=True)
     try:
         with pytest.raises(DataError, match="the state has 4 keys and should have 5"):

@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from state_kit import CLUSTER_TEXT, RECORDS, bookkeeping, fingerprint, make_state, start
+from state_kit import CLUSTER_TEXT, RECORDS, fingerprint, make_state, metadata, start
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.acl import Users
@@ -45,7 +45,7 @@ def run(file, directory, node=4, files=None):
 def machine(directory):
     """The state machine that a node in a directory begins with; also returns its store."""
     store = StateStore(StateDirectory(OsFiles(), str(directory / "group-0" / "state")).current().path)
-    return StateMachine((), store, store.bookkeeping), store
+    return StateMachine((), store, store.metadata), store
 
 
 def meta(directory):
@@ -68,7 +68,7 @@ def test_every_node_begins_with_the_same_state(file, tmp_path):
 def test_it_goes_on_behind_the_backup_in_a_higher_term_and_knows_nothing_of_the_old_cluster(file, tmp_path):
     run(file, tmp_path / "d")
     held = start(tmp_path / "d", 4, NEW_TEXT)
-    assert (held.index, held.term, held.log_time_ms) == (9, 5, bookkeeping(4).log_time_ms)
+    assert (held.index, held.term, held.log_time_ms) == (9, 5, metadata(4).log_time_ms)
     assert held.members == (4, 5, 6)
     assert (held.configuration, held.origins, held.digests) == (b"", (), ())
     wal, recovered = Wal.open(
@@ -87,7 +87,7 @@ def test_a_hash_whose_fields_expire_goes_with_the_last_one(tmp_path):
     store = StateStore(str(tmp_path / "state"))
     batch = store.batch()
     batch.put(b"h", encode_record((Collection(HASH, [fields, deadlines]), 7, 0)))
-    batch.bookkeeping(encode_metadata(bookkeeping(1)))
+    batch.metadata(encode_metadata(metadata(1)))
     store.write(batch)
     write_backup(str(tmp_path / "file"), store, 5)
     store.close()
@@ -106,7 +106,7 @@ def test_keys_expire_in_the_new_cluster_when_they_would_have_in_the_old_one(tmp_
     for key, deadline in ((b"a", 1_700_000_005_000), (b"b", 1_700_000_003_000)):
         batch.put(key, encode_record((b"v", 7, 0, deadline)))
     batch.put(b"c", encode_record((b"v", 7, 0)))
-    batch.bookkeeping(encode_metadata(bookkeeping(3)))
+    batch.metadata(encode_metadata(metadata(3)))
     batch.set_expiry_entry(make_expiry_entry(3, b"stale"), True)
     store.write(batch)
     write_backup(str(tmp_path / "file"), store, 5)
@@ -127,7 +127,7 @@ def test_users_and_libraries_come_back(tmp_path):
     users = Users()
     assert users.change(b"alice", [b"on", b"+get", b"~a*"], b"salt of the old cluster", 8) is None
     library = Library(b"#!lua name=mine\nredis.register_function('f', function () end)").kept
-    held = bookkeeping(len(RECORDS), users=users.data, libraries=(library,))
+    held = metadata(len(RECORDS), users=users.data, libraries=(library,))
     make_state(tmp_path / "state", RECORDS, held)
     store = StateStore(str(tmp_path / "state"), read_only=True)
     write_backup(str(tmp_path / "file"), store, 5)
@@ -136,19 +136,19 @@ def test_users_and_libraries_come_back(tmp_path):
     restored, store = machine(tmp_path / "d")
     assert restored.users.data == users.data
     assert restored.users.salt == b"salt of the old cluster"
-    assert restored.freeze().bookkeeping.libraries == (library,)
+    assert restored.freeze().metadata.libraries == (library,)
     store.close()
 
 
 @pytest.mark.parametrize(("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7)])
 def test_backup_and_state_have_the_oldest_version_that_knows_their_level(tmp_path, level, records, state):
-    make_state(tmp_path / "state", RECORDS, bookkeeping(len(RECORDS), level=level))
+    make_state(tmp_path / "state", RECORDS, metadata(len(RECORDS), level=level))
     store = StateStore(str(tmp_path / "state"), read_only=True)
     assert write_backup(str(tmp_path / "file"), store, 5).info.state_version == records
     store.close()
     run(tmp_path / "file", tmp_path / "d")
     restored, store = machine(tmp_path / "d")
-    assert (restored.level, store.bookkeeping.version) == (level, state)
+    assert (restored.level, store.metadata.version) == (level, state)
     store.close()
 
 
@@ -296,7 +296,7 @@ def test_sessions_stay_with_the_old_cluster(tmp_path):
     batch = store.batch()
     batch.put_session(b"n-7-0", Session(b"n-7-0", b"n", 5_000).encode())
     store.write(batch)
-    assert len(StateMachine((), store, store.bookkeeping).sessions) == 1
+    assert len(StateMachine((), store, store.metadata).sessions) == 1
     summary = write_backup(str(tmp_path / "file"), store, 5)
     store.close()
     assert summary.info.keys == len(RECORDS)

@@ -10,7 +10,7 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from state_kit import RECORDS, bookkeeping, make_state
+from state_kit import RECORDS, make_state, metadata
 
 from balsadb.errors import StorageError
 from balsadb.storage.backup import places, saved
@@ -136,7 +136,7 @@ def test_all_backups_are_found_the_newest_first(state, directory, monkeypatch):
 def test_the_state_is_left_as_it_was(state, directory):
     save(state, directory, CLUSTER, 1)
     store = StateStore(state, read_only=True)
-    assert store.bookkeeping is not None
+    assert store.metadata is not None
     store.close()
 
 
@@ -164,7 +164,7 @@ def test_a_backup_that_is_not_whole_does_not_count_as_the_newest(state, director
 
 
 def test_a_backup_of_another_cluster_stays_whatever_its_name(state, directory, tmp_path, monkeypatch):
-    other = make_state(tmp_path / "other", RECORDS, bookkeeping(len(RECORDS), configuration=b""))
+    other = make_state(tmp_path / "other", RECORDS, metadata(len(RECORDS), configuration=b""))
     paths = []
     for second, copy in enumerate((str(other), state, state)):
         at(monkeypatch, 1_700_000_000 + second)

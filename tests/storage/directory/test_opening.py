@@ -12,7 +12,7 @@ from balsadb.raft.ready import LogStart
 from balsadb.raft.types import EntryKind, HardState
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.wal.log import Wal
-from kv.delta_model import bookkeeping
+from kv.delta_model import metadata
 
 
 class Opened:
@@ -43,7 +43,7 @@ def log_of(*runs: tuple[int, int, int], state: HardState | None = None, base: tu
 
 
 def state_at(index: int, term: int = 1, time_ms: int = 0):
-    return bookkeeping(index, term=term, log_time_ms=time_ms)
+    return metadata(index, term=term, log_time_ms=time_ms)
 
 
 def refused(files: MemoryFiles, state, installed: int = 0) -> str:
@@ -70,8 +70,8 @@ def test_without_a_state_everything_is_applied_from_the_log():
 
 def test_a_state_from_before_the_first_entry_is_as_good_as_none():
     """A checkpoint may be made before anything was applied."""
-    assert Opened(log_of((1, 9, 1)).memory, bookkeeping(0, term=0)).range == (1, 9)
-    assert Opened(MemoryFiles(), bookkeeping(0, term=0)).range == (1, 0)
+    assert Opened(log_of((1, 9, 1)).memory, metadata(0, term=0)).range == (1, 9)
+    assert Opened(MemoryFiles(), metadata(0, term=0)).range == (1, 0)
 
 
 # ------------------- at or before its end | within the log, same term | applied from there on

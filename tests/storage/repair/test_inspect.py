@@ -6,7 +6,7 @@ from itertools import pairwise
 
 import msgspec
 import pytest
-from state_kit import CLUSTER, RECORDS, NodeDirectory, bookkeeping, command, fingerprint
+from state_kit import CLUSTER, RECORDS, NodeDirectory, command, fingerprint, metadata
 from wal_kit import entries, entry
 
 from balsadb.errors import DataError, UsageError
@@ -30,7 +30,7 @@ def node(tmp_path):
     node.write(*entries(1, 5, size=1200), state=HardState(1, 2, 4))
     node.write(*entries(6, 9, size=1200))
     node.write(*entries(10, 12, term=2, size=1200), state=HardState(2, 1, 11))
-    node.state(RECORDS, bookkeeping(len(RECORDS), **STATE_OF_7))
+    node.state(RECORDS, metadata(len(RECORDS), **STATE_OF_7))
     return node
 
 
@@ -60,7 +60,7 @@ def test_identity_log_and_state_of_a_stopped_node(node):
     assert log.terms == ((1, 1), (10, 2))
     assert log.hard_state == HardState(2, 1, 11)
     state = report.state
-    assert state.bookkeeping == bookkeeping(len(RECORDS), **STATE_OF_7)
+    assert state.bookkeeping == metadata(len(RECORDS), **STATE_OF_7)
     assert state.configuration == CLUSTER
     assert state.files > 3
     assert state.size > 100
@@ -158,7 +158,7 @@ def test_a_torn_batch_is_a_note_and_stays_where_it_is(node):
 def test_a_log_that_an_installed_state_replaces_is_a_note(tmp_path):
     node = NodeDirectory(tmp_path / "d")
     node.write(*entries(1, 3), state=HardState(1, 2, 2))
-    node.state(RECORDS, bookkeeping(len(RECORDS)), installed=9)
+    node.state(RECORDS, metadata(len(RECORDS)), installed=9)
     report = look(node)
     assert report.sound
     assert "the next start drops the log: the state of entry 9 replaces it" in report.findings[0].problem
@@ -207,7 +207,7 @@ DAMAGES = {
     ),
     "a table of the state is missing": lambda node: state_file(node, ".sst").unlink(),
     "the state's manifest is damaged": lambda node: flip(state_file(node, "MANIFEST-000005"), 20),
-    "the state's bookkeeping is damaged": lambda node: flip(state_file(node, ".sst"), 700),
+    "the state's metadata is damaged": lambda node: flip(state_file(node, ".sst"), 700),
 }
 
 
@@ -225,7 +225,7 @@ def test_damage_is_found_where_a_start_finds_it_and_told_in_the_same_words(node,
 def test_a_log_that_lost_what_the_state_has(tmp_path):
     node = NodeDirectory(tmp_path / "d")
     node.write(*entries(1, 3), state=HardState(1, 2, 2))
-    node.state(RECORDS, bookkeeping(len(RECORDS)))
+    node.state(RECORDS, metadata(len(RECORDS)))
     with pytest.raises(DataError) as caught:
         node.start()
     assert damage(look(node))[0][2] == caught.value.problem
@@ -307,7 +307,7 @@ def test_keys_of_the_state_and_of_the_log_behind_it(tmp_path):
         command(3, 1, b"DEL", b"a"),
         state=HardState(1, 2, 3),
     )
-    held = bookkeeping(1, index=2, term=1, origins=((1, 1, 2),))
+    held = metadata(1, index=2, term=1, origins=((1, 1, 2),))
     node.state({b"a": b"from the state"}, held)
     assert keys_of(node, Current(str(node.state_path / "1"), 0)) == (3, {})
 

@@ -102,7 +102,7 @@ class Started:
         current = states.current()
         states.clean()
         store = StateStore(current.path)
-        self.held = held = store.bookkeeping
+        self.held = held = store.metadata
         self.meta = directory.meta
         wal, self.recovered = open_log(
             files, directory.wal_path, directory.meta.store_id, SMALL, held, current.installed

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from state_kit import CLUSTER, RECORDS, NodeDirectory, bookkeeping, command, membership
+from state_kit import CLUSTER, RECORDS, NodeDirectory, command, membership, metadata
 from wal_kit import entries
 
 from balsadb.errors import UsageError
@@ -213,7 +213,7 @@ def test_a_directory_says_how_far_its_node_was(node):
 
 def test_an_applied_entry_is_committed_and_its_configuration_may_be_in_the_state_alone(node):
     node.compact(5, 1)
-    node.state(RECORDS, bookkeeping(len(RECORDS), index=5, term=1))
+    node.state(RECORDS, metadata(len(RECORDS), index=5, term=1))
     found = worth(node)
     assert (found.commit, found.applied, found.configuration, found.unfit) == (5, 5, CLUSTER, "")
 

@@ -87,7 +87,7 @@ def left_behind(path: str) -> int:
     """Check that the state is right after one entry, whole, and goes on; returns that entry's index."""
     store = StateStore(path)
     try:
-        found = store.bookkeeping
+        found = store.metadata
         machine = StateMachine(MEMBERS, store, found, 500)
         index = machine.applied_index
         assert machine.digest() == LOG.digest(index)

@@ -27,7 +27,7 @@ from balsadb.storage.state import rocksdb as state_module
 from balsadb.storage.state.checkpoint_batch import RECORD
 from balsadb.storage.state.links import link_state
 from balsadb.storage.state.rocksdb import NEXT_CHECKPOINT, StateDirectory, StateStore
-from kv.delta_model import DeltaModel, bookkeeping, write
+from kv.delta_model import DeltaModel, metadata, write
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)
@@ -48,10 +48,10 @@ class Backend:
         self._open.append(store)
         return store
 
-    def bookkeeping(self, base):
+    def metadata(self, base):
         if self.kind == "memory":
             return decode_metadata(base.data) if base.data else None
-        return base.bookkeeping
+        return base.metadata
 
     def close(self) -> None:
         for store in self._open:
@@ -78,7 +78,7 @@ def put(base, index: int = 1, **records: bytes | None) -> None:
             batch.remove(key.encode())
         else:
             batch.put(key.encode(), encode_record((value, index, 0)))
-    batch.bookkeeping(encode_metadata(bookkeeping(index)))
+    batch.metadata(encode_metadata(metadata(index)))
     base.write(batch)
 
 
@@ -86,7 +86,7 @@ def put(base, index: int = 1, **records: bytes | None) -> None:
 
 
 def test_an_empty_base_has_nothing(backend, base):
-    assert backend.bookkeeping(base) is None
+    assert backend.metadata(base) is None
     assert base.get(b"a") is None
     assert base.count_present([b"a", b"b"]) == 0
     assert list(base.sorted_items()) == []
@@ -98,7 +98,7 @@ def test_a_written_batch_is_there_as_a_whole_and_replaces_what_was(backend, base
     assert base.get(b"a") == (b"new", 2, 0)
     assert base.get(b"b") is None
     assert list(base.sorted_items()) == [(b"a", (b"new", 2, 0)), (b"c", (b"3", 1, 0))]
-    assert backend.bookkeeping(base) == bookkeeping(2)
+    assert backend.metadata(base) == metadata(2)
 
 
 def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base):
@@ -108,7 +108,7 @@ def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base
     batch = base.batch()
     for key in sorted(keys):
         batch.put(key, encode_record((key[::-1], 2**62, 2**30 - 1)))
-    batch.bookkeeping(encode_metadata(bookkeeping(1)))
+    batch.metadata(encode_metadata(metadata(1)))
     base.write(batch)
     assert list(base.sorted_items()) == [(key, (key[::-1], 2**62, 2**30 - 1)) for key in sorted(keys)]
     assert all(base.get(key) == (key[::-1], 2**62, 2**30 - 1) for key in keys)
@@ -118,19 +118,19 @@ def test_any_bytes_are_a_key_and_a_value_and_keys_are_sorted_by_their_bytes(base
 def test_sessions_stand_beside_the_keys_and_change_in_the_same_batch(backend, base):
     batch = base.batch()
     batch.put(b"s", encode_record((b"1", 1, 0)))
-    batch.bookkeeping(encode_metadata(bookkeeping(1)))
+    batch.metadata(encode_metadata(metadata(1)))
     for id in (b"", b"a", b"b\xff"):
         batch.put_session(id, b"of " + id)
     assert base.write(batch) is not False
     batch = base.batch()
-    batch.bookkeeping(encode_metadata(bookkeeping(2)))
+    batch.metadata(encode_metadata(metadata(2)))
     batch.remove_session(b"")
     batch.put_session(b"a", b"new")
     batch.remove_session(b"nobody")
     assert base.write(batch) is not False
     assert list(base.sessions()) == [(b"a", b"new"), (b"b\xff", b"of b\xff")]
     assert list(base.sorted_items()) == [(b"s", (b"1", 1, 0))]
-    assert backend.bookkeeping(base) == bookkeeping(2)
+    assert backend.metadata(base) == metadata(2)
 
 
 def test_many_keys_are_read_in_their_order(base):
@@ -185,7 +185,7 @@ def test_a_machine_starts_from_any_checkpoint_and_goes_on_as_if_it_had_never_sto
             pass
         write(base, checkpoint)
         machine.store.written(checkpoint)
-        again = StateMachine((), base, backend.bookkeeping(base), 1_000)
+        again = StateMachine((), base, backend.metadata(base), 1_000)
         assert (again.applied_index, again.digest()) == (index, LOG.digest(index))
         assert LOG.apply(again, 60).digest() == LOG.digest(60)
 
@@ -210,7 +210,7 @@ def test_closing_and_opening_keeps_everything(path):
     put(first, 3, a=b"1")
     first.close()
     again = StateStore(path)
-    assert (again.get(b"a"), again.bookkeeping) == ((b"1", 3, 0), bookkeeping(3))
+    assert (again.get(b"a"), again.metadata) == ((b"1", 3, 0), metadata(3))
     again.close()
 
 
@@ -229,7 +229,7 @@ def test_a_copy_holds_every_checkpoint_written_so_far_and_none_after(store, tmp_
     store.copy_to(str(tmp_path / "copy"))
     put(store, 3, a=b"3", b=None)
     copy = StateStore(str(tmp_path / "copy"), read_only=True)
-    assert copy.bookkeeping == bookkeeping(2)
+    assert copy.metadata == metadata(2)
     assert list(copy.sorted_items()) == [(b"a", (b"2", 2, 0)), (b"b", (b"2", 2, 0))]
     copy.close()
 

@@ -88,7 +88,7 @@ def installed(receiver: Receiver) -> bytes:
     """The digest of the state that counts."""
     store = StateStore(receiver.states.current().path)
     try:
-        return StateMachine((), store, store.bookkeeping).digest()
+        return StateMachine((), store, store.metadata).digest()
     finally:
         store.close()
 
@@ -99,7 +99,7 @@ def installed(receiver: Receiver) -> bytes:
 def test_an_offer_is_read_from_inside_the_copy_and_not_from_the_node(sender, tmp_path):
     """Rule C2: the node goes on meanwhile."""
     outgoing = Outgoing.make(sender, str(tmp_path / "out" / "1"))
-    machine = LOG.apply(StateMachine((), sender, sender.bookkeeping), INDEX)
+    machine = LOG.apply(StateMachine((), sender, sender.metadata), INDEX)
     checkpoint_to(sender, machine, 50)
     assert (outgoing.offer.index, outgoing.offer.term) == (INDEX, 1 + INDEX // 10)
     names = {file.name for file in outgoing.offer.files}
@@ -139,7 +139,7 @@ def test_a_received_state_is_the_one_that_was_sent(outgoing, receiver):
     assert send(outgoing, incoming) > 10
     incoming.verify()
     store = incoming.put_in_place(receiver.states)
-    assert store.bookkeeping.index == INDEX
+    assert store.metadata.index == INDEX
     store.close()
     assert receiver.states.current().installed == INDEX
     assert installed(receiver) == LOG.digest(INDEX)
@@ -170,7 +170,7 @@ def test_what_is_complete_needs_nothing_more(outgoing, receiver):
 
 def test_another_offer_starts_over(sender, outgoing, receiver, tmp_path):
     send(outgoing, receiver.begin(outgoing.offer), 9)
-    machine = StateMachine((), sender, sender.bookkeeping)
+    machine = StateMachine((), sender, sender.metadata)
     checkpoint_to(sender, machine, 50)
     later = Outgoing.make(sender, str(tmp_path / "out" / "50"))
     incoming = receiver.begin(later.offer)

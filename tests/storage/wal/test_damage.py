@@ -82,7 +82,7 @@ class Life:
         directory.close()
         self.first_index = wal._mark.index + 1
         store = StateStore(states.current().path)
-        self.bookkeeping = store.bookkeeping
+        self.metadata = store.metadata
         store.close()
 
     def _bring(
@@ -140,7 +140,7 @@ class Opened:
             states.clean()
             store = None if known_state is not None else StateStore(current.path)
             try:
-                self.state = known_state if store is None else store.bookkeeping
+                self.state = known_state if store is None else store.metadata
                 wal, self.recovered = open_log(
                     files, directory.wal_path, self.meta.store_id, OPTIONS, self.state, current.installed
                 )
@@ -193,7 +193,7 @@ def verdict(life: Life, path: Path, done: Damage) -> str:
     """Start on a damaged directory and judge. Raises AssertionError for whatever must not be."""
     touched = "state" in done.path or done.path == "group-0"
     try:
-        found = Opened(path, None if touched else life.bookkeeping)
+        found = Opened(path, None if touched else life.metadata)
     except LocalFault as error:
         check_sentence(error, path)
         return "refused"

@@ -81,7 +81,7 @@ def check_what_is_left(path: Path, acknowledged: dict[str, int]) -> None:
         states.clean()
         store = StateStore(current.path)
         try:
-            held = store.bookkeeping
+            held = store.metadata
             wal, recovered = open_log(
                 files, directory.wal_path, directory.meta.store_id, crashing.OPTIONS, held, current.installed
             )

@@ -46,14 +46,14 @@ def write():
     checkpoint = state.batch()
     for number in range(5000):
         checkpoint.put(b"%08d" % number, bytes(200))
-    checkpoint.bookkeeping(state_of_1)
+    checkpoint.metadata(state_of_1)
     state.write(checkpoint)
 
 
 def flush_all():
     checkpoint = state.batch()
     checkpoint.clear()
-    checkpoint.bookkeeping(state_of_1)
+    checkpoint.metadata(state_of_1)
     state.write(checkpoint)
 
 

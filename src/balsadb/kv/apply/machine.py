@@ -94,10 +94,10 @@ class Outcome:
 _MALFORMED: Final = Outcome(0, 0, 0, False, [])
 
 
-def load_sessions(base: Backend, bookkeeping: StateMetadata) -> Sessions:
+def load_sessions(base: Backend, metadata: StateMetadata) -> Sessions:
     """Load the sessions from a storage backend; safe to call in a worker thread."""
-    by_user = bookkeeping.level >= TYPES
-    return Sessions.load(base.sessions(), bookkeeping.log_time_ms, bookkeeping.term_time_ms, by_user)
+    by_user = metadata.level >= TYPES
+    return Sessions.load(base.sessions(), metadata.log_time_ms, metadata.term_time_ms, by_user)
 
 
 def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, tuple[object, ...]]]:
@@ -117,11 +117,11 @@ class StateMachine:
         self,
         members: Iterable[int],
         base: Backend | None = None,
-        bookkeeping: StateMetadata | None = None,
+        metadata: StateMetadata | None = None,
         cache_bytes_max: int = CACHE_BYTES_MAX,
         presence: ExistenceFilter | None = None,
     ) -> None:
-        """Start from the state in `base` and `bookkeeping`, or empty.
+        """Start from the state in `base` and `metadata`, or empty.
 
         `members` are the initial members of the cluster (rule P5); a stored membership overrides them. For
         `cache_bytes_max` and `presence` see `CachedStore`.
@@ -165,18 +165,18 @@ class StateMachine:
         self._replayed_index = 0
         """After a rollback, the index up to which the replay uses temporary users and a temporary change
         feed."""
-        self._written = self._bookkeeping()
+        self._written = self._metadata()
         """The metadata of the last checkpoint written to the backend."""
-        if bookkeeping is not None and base is not None:
-            self.restore(base, bookkeeping)
+        if metadata is not None and base is not None:
+            self.restore(base, metadata)
 
-    def restore(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None = None) -> None:
-        """Replace all state with that in `base` and `bookkeeping`.
+    def restore(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> None:
+        """Replace all state with that in `base` and `metadata`.
 
         Pass `sessions` if they were already read with `load_sessions`.
         """
         self._use_own()
-        self._load(base, bookkeeping, sessions)
+        self._load(base, metadata, sessions)
 
     def roll_back(self) -> None:
         """Revert to the last written checkpoint after `EntryFailed`. No checkpoint may be in flight."""
@@ -196,28 +196,28 @@ class StateMachine:
         self._space.history, self._replayed_index = self._history, 0
         self._space.recover()
 
-    def _load(self, base: Backend, bookkeeping: StateMetadata, sessions: Sessions | None) -> None:
-        self._written = bookkeeping
-        self.store.restore(base, bookkeeping.keys)
-        self.appliers, self.checksum = bookkeeping.appliers, bookkeeping.checksum
-        self._expiry_paused_ms = bookkeeping.expiry_paused_ms
-        self.applied_index = bookkeeping.index
-        self.applied_term = bookkeeping.term
-        self.log_time_ms = bookkeeping.log_time_ms
-        self.members = frozenset(bookkeeping.members)
-        self.configuration = bookkeeping.configuration
-        self.origins = {node: Origin(boot, last) for node, boot, last in bookkeeping.origins}
-        self._digests.load(bookkeeping.digests)
-        self._users.load(bookkeeping.users)
-        self._space.level, self._space.ahead_ms = bookkeeping.level, bookkeeping.ahead_ms
-        self._space.scripts.load(bookkeeping.scripts)
-        self._space.libraries = Libraries(bookkeeping.libraries)
-        self._space.index, self._space.position = bookkeeping.index, _END_OF_ENTRY
-        self._space.history.begin(bookkeeping.index)
-        self._space.choose_events(bookkeeping.events)
-        self._space.databases.load(bookkeeping.databases, bookkeeping.births, bookkeeping.kinds)
+    def _load(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> None:
+        self._written = metadata
+        self.store.restore(base, metadata.keys)
+        self.appliers, self.checksum = metadata.appliers, metadata.checksum
+        self._expiry_paused_ms = metadata.expiry_paused_ms
+        self.applied_index = metadata.index
+        self.applied_term = metadata.term
+        self.log_time_ms = metadata.log_time_ms
+        self.members = frozenset(metadata.members)
+        self.configuration = metadata.configuration
+        self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
+        self._digests.load(metadata.digests)
+        self._users.load(metadata.users)
+        self._space.level, self._space.ahead_ms = metadata.level, metadata.ahead_ms
+        self._space.scripts.load(metadata.scripts)
+        self._space.libraries = Libraries(metadata.libraries)
+        self._space.index, self._space.position = metadata.index, _END_OF_ENTRY
+        self._space.history.begin(metadata.index)
+        self._space.choose_events(metadata.events)
+        self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)
         self._space.effects.clear()
-        self.sessions = load_sessions(base, bookkeeping) if sessions is None else sessions
+        self.sessions = load_sessions(base, metadata) if sessions is None else sessions
         self._space.sessions = self.sessions
         self._space.recover()
         self._expiring = (self.sessions, *self._expiring[1:])
@@ -225,16 +225,16 @@ class StateMachine:
 
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
-        checkpoint = self.store.freeze(self._bookkeeping())
+        checkpoint = self.store.freeze(self._metadata())
         checkpoint.sessions = self.sessions.freeze()
         return checkpoint
 
     def written(self, checkpoint: Checkpoint) -> None:
         """Record that the oldest checkpoint in flight has been written to the backend."""
         self.store.written(checkpoint)
-        self._written = checkpoint.bookkeeping
+        self._written = checkpoint.metadata
 
-    def _bookkeeping(self) -> StateMetadata:
+    def _metadata(self) -> StateMetadata:
         level, databases = self.level, self._space.databases
         return StateMetadata(
             version=version_of(self._users.data, ROBUST if self.appliers else level),

@@ -65,7 +65,7 @@ class Batch(Protocol):
     def remove_session(self, id: bytes) -> None:
         """Delete a session if it exists."""
 
-    def bookkeeping(self, data: bytes) -> None:
+    def metadata(self, data: bytes) -> None:
         """Replace the encoded `StateMetadata`."""
 
     def drop(self, ranges: Sequence[Range]) -> None:
@@ -110,12 +110,12 @@ class Checkpoint:
 
     __slots__ = (
         "blind",
-        "bookkeeping",
         "changes",
         "cleared",
         "dropped",
         "expiry_changes",
         "layer",
+        "metadata",
         "needs_fingerprints",
         "pinned_bytes",
         "sessions",
@@ -124,7 +124,7 @@ class Checkpoint:
 
     def __init__(
         self,
-        bookkeeping: StateMetadata,
+        metadata: StateMetadata,
         changes: dict[bytes, Cell | None],
         blind: set[bytes],
         size: int,
@@ -133,7 +133,7 @@ class Checkpoint:
         needs_fingerprints: bool = False,
         dropped: list[Range] | None = None,
     ) -> None:
-        self.bookkeeping = bookkeeping
+        self.metadata = metadata
         """Metadata as of the checkpoint's index. Its key count is exact once `blind` is empty."""
         self.changes = changes
         """The new record of every changed key; None for a deleted key. Immutable."""
@@ -159,7 +159,7 @@ class Checkpoint:
     @property
     def index(self) -> int:
         """Applied index of the state that this checkpoint completes."""
-        return self.bookkeeping.index
+        return self.metadata.index
 
     def build(self, batch: Batch) -> Iterator[None]:
         """Fill a batch, yielding after each step. Call it once, after all blind writes are counted
@@ -182,7 +182,7 @@ class Checkpoint:
                     _put(batch, key, cell)
         self.size = size
         yield
-        batch.bookkeeping(encode_metadata(self.bookkeeping))
+        batch.metadata(encode_metadata(self.metadata))
         yield from self._build_sessions(batch)
         for entries in _in_order(self.expiry_changes):
             yield

@@ -69,7 +69,7 @@ class KeyCount:
                 return  # counts after a FLUSHALL start from zero and don't include these keys
             later = later or other is checkpoint
             if later:
-                left = other.bookkeeping.keys - present
-                other.bookkeeping = msgspec.structs.replace(other.bookkeeping, keys=left)
+                left = other.metadata.keys - present
+                other.metadata = msgspec.structs.replace(other.metadata, keys=left)
         if not self._buffer.cleared:
             self.estimate -= present

@@ -47,7 +47,7 @@ class MemoryBatch:
         """Delete a session if it exists."""
         self.sessions.append((id, None))
 
-    def bookkeeping(self, data: bytes) -> None:
+    def metadata(self, data: bytes) -> None:
         """Replace the encoded `StateMetadata`."""
         self.data = data
 

@@ -79,7 +79,7 @@ def decode_metadata(data: bytes) -> StateMetadata:
     try:
         found = _DECODER.decode(data)
     except msgspec.MsgspecError as error:
-        raise LocalFault(f"the state's bookkeeping can't be read: {error}") from error
+        raise LocalFault(f"the state's metadata can't be read: {error}") from error
     if not STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION:
         raise LocalFault(
             f"the state on disk has version {found.version} and this BalsaDB reads version {STATE_VERSION}. "
@@ -88,11 +88,11 @@ def decode_metadata(data: bytes) -> StateMetadata:
     return found
 
 
-def encode_metadata(bookkeeping: StateMetadata) -> bytes:
+def encode_metadata(metadata: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
-    if bookkeeping.version < STATE_VERSION:
-        return msgspec.msgpack.encode(msgspec.structs.astuple(bookkeeping)[:_FIELDS_WITHOUT_ROBUST])
-    return msgspec.msgpack.encode(bookkeeping)
+    if metadata.version < STATE_VERSION:
+        return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[:_FIELDS_WITHOUT_ROBUST])
+    return msgspec.msgpack.encode(metadata)
 
 
 def version_of(users: bytes, level: int) -> int:

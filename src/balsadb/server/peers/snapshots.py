@@ -338,9 +338,9 @@ class SnapshotReceiver:
             raise ProtocolError("another transfer has begun")
         return self._incoming
 
-    def _install(self, store: StateStore, bookkeeping: StateMetadata, sessions: Sessions) -> StateStore:
+    def _install(self, store: StateStore, metadata: StateMetadata, sessions: Sessions) -> StateStore:
         old, self._checkpoints.store = self._checkpoints.store, store
-        if not self._driver.replica.install(store, bookkeeping, sessions):
+        if not self._driver.replica.install(store, metadata, sessions):
             stop_process("the state was replaced while this node went on by itself; start it again")
         self._checkpoints.begin_anew()
         self._driver.wake()
@@ -354,9 +354,9 @@ class SnapshotReceiver:
 
 def _read(store: StateStore) -> tuple[StateMetadata, Sessions]:
     """Load the metadata and all sessions, which is slow when there are many sessions."""
-    bookkeeping = store.bookkeeping
-    assert bookkeeping is not None
-    return bookkeeping, load_sessions(store, bookkeeping)
+    metadata = store.metadata
+    assert metadata is not None
+    return metadata, load_sessions(store, metadata)
 
 
 class Inbox:

@@ -204,7 +204,7 @@ class CheckpointWriter:
         self._queue.popleft()
         self.written += 1
         event_log.say(
-            "snapshot", index=checkpoint.bookkeeping.index, term=checkpoint.bookkeeping.term, bytes=written
+            "snapshot", index=checkpoint.metadata.index, term=checkpoint.metadata.term, bytes=written
         )
         self.newest_bytes = written
         self.written_bytes += written

@@ -51,7 +51,7 @@ class NodeData:
         current = self.states.current()
         self.states.clean()
         self.store = self.states.open(current.path)
-        self._state = self.store.bookkeeping
+        self._state = self.store.metadata
         try:
             self.wal, self._recovered = open_log(
                 files,

@@ -27,15 +27,15 @@ class SimulatedOutgoing(Outgoing):
 
     def __init__(self, store: SimulatedStore, rng: random.Random) -> None:
         """Take a snapshot of the latest checkpoint. Raises StorageError."""
-        bookkeeping = store.bookkeeping
-        if bookkeeping is None:
+        metadata = store.metadata
+        if metadata is None:
             raise StorageError("there is no state to be sent yet")
         data = _encode(store.base)
         cuts = [0, *sorted(rng.randint(0, len(data)) for _ in range(rng.choice((0, 1, 2)))), len(data)]
         self._files = [data[first:end] for first, end in pairwise(cuts)]
         self._piece = min(len(data) // rng.choice(PIECES) + 1, CHUNK_BYTES_MAX)
         files = tuple(_describe(str(number), file) for number, file in enumerate(self._files))
-        super().__init__("outgoing", Offer(bookkeeping.index, bookkeeping.term, files))
+        super().__init__("outgoing", Offer(metadata.index, metadata.term, files))
 
     def chunk(self, file: int, offset: int) -> Chunk:
         """Read the chunk of a file that begins at `offset`."""

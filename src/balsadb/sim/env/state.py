@@ -33,7 +33,7 @@ class SimulatedStore:
         self._state = state
 
     @property
-    def bookkeeping(self) -> StateMetadata | None:
+    def metadata(self) -> StateMetadata | None:
         """The metadata of the latest written checkpoint."""
         return decode_metadata(self.base.data) if self.base.data else None
 
@@ -96,7 +96,7 @@ class SimulatedState:
         return self.states[self._current]
 
     @property
-    def bookkeeping(self) -> StateMetadata | None:
+    def metadata(self) -> StateMetadata | None:
         """The metadata of the latest durable checkpoint. Raises DataError if the store is corrupt."""
         if self._damaged:
             raise DataError("state", None, "a power loss took what was never synced", "")
@@ -124,8 +124,8 @@ class SimulatedState:
         """Durably make another store the current one (rule C4)."""
         self.disk.step("rename", "state")
         self._current, self.installed = name, installed
-        assert self.bookkeeping is not None
-        self._replaced(self.bookkeeping)
+        assert self.metadata is not None
+        self._replaced(self.metadata)
 
     def set_aside(self, store: SimulatedStore, index: Index) -> str:
         """Keep a copy of a diverged store for inspection."""

@@ -158,24 +158,24 @@ def _records_version(level: int) -> int:
 
 def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
     """Return the header for a backup of a state. Raises StorageError if there is no state yet."""
-    bookkeeping = store.bookkeeping
-    if bookkeeping is None:
+    metadata = store.metadata
+    if metadata is None:
         raise StorageError(f"{store.path}: there is no state to be backed up yet")
-    configuration = bookkeeping.configuration
+    configuration = metadata.configuration
     return BackupInfo(
-        state_version=_records_version(bookkeeping.level),
+        state_version=_records_version(metadata.level),
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
-        index=bookkeeping.index,
-        term=bookkeeping.term,
-        log_time_ms=bookkeeping.log_time_ms,
-        keys=bookkeeping.keys,
+        index=metadata.index,
+        term=metadata.term,
+        log_time_ms=metadata.log_time_ms,
+        keys=metadata.keys,
         created_ms=created_ms,
-        users=bookkeeping.users,
-        level=bookkeeping.level,
-        databases=bookkeeping.databases,
-        births=bookkeeping.births,
-        libraries=bookkeeping.libraries,
-        kinds=bookkeeping.kinds,
+        users=metadata.users,
+        level=metadata.level,
+        databases=metadata.databases,
+        births=metadata.births,
+        libraries=metadata.libraries,
+        kinds=metadata.kinds,
     )
 
 

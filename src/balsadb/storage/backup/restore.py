@@ -139,7 +139,7 @@ def _make(
 ) -> None:
     """Make all files of the node below `work`, durably."""
     info = summary.info
-    bookkeeping = StateMetadata(
+    metadata = StateMetadata(
         version=version_of(info.users, info.level),
         index=info.index,
         # Above every term that the backup knows: an entry of the old cluster never looks newer than ours.
@@ -160,11 +160,11 @@ def _make(
     states = StateDirectory(files, f"{work}/group-0/state")
     files.make_directories(states.path)
     path = states.fresh()
-    checksum = _fill(path, backup, summary, bookkeeping, seconds)
+    checksum = _fill(path, backup, summary, metadata, seconds)
     make_durable(files, path)
     states.switch(os.path.basename(path), info.index)
     # The log treats the state as an installed snapshot: it begins after it, in its term, without a vote.
-    wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), bookkeeping, info.index)
+    wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), metadata, info.index)
     wal.close()
     file = files.open(f"{work}/META", create=True)
     try:
@@ -193,7 +193,7 @@ def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
     return checksum
 
 
-def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, seconds: float) -> int:
+def _fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seconds: float) -> int:
     """Write the backup's records, verifying it once more, and then the state metadata.
 
     Returns a checksum of the records.
@@ -220,7 +220,7 @@ def _fill(path: str, backup: str, summary: Summary, bookkeeping: StateMetadata, 
                     checkpoint = store.batch()
         if reader.summary != summary:
             raise StorageError(f"{backup}: the backup changed while it was restored")
-        checkpoint.bookkeeping(encode_metadata(bookkeeping))
+        checkpoint.metadata(encode_metadata(metadata))
         store.write(checkpoint)
     finally:
         store.close()

@@ -74,7 +74,7 @@ def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outco
     created_ms = time.time_ns() // 1_000_000
     store = StateStore(copy, read_only=True)
     try:
-        index = 0 if store.bookkeeping is None else store.bookkeeping.index
+        index = 0 if store.metadata is None else store.metadata.index
         name = make_name(Label(created_ms, cluster, index))
         summary = place.put(name, store, created_ms, f"{cluster}-{node}")
     finally:

@@ -112,7 +112,7 @@ class StateReport(msgspec.Struct):
     size: int = 0
     """Bytes of all files."""
     bookkeeping: StateMetadata | None = None
-    """None when no checkpoint was made yet: everything is in the log."""
+    """The state metadata; None before the first checkpoint. The name is a key in `balsadb inspect --json`."""
     configuration: Configuration | None = None
 
 
@@ -362,7 +362,7 @@ class _Inspection:
         state = self.report.state = StateReport(current.path, current.installed)
         try:
             with open_state(current) as store:
-                state.bookkeeping = bookkeeping = None if store is None else store.bookkeeping
+                state.bookkeeping = metadata = None if store is None else store.metadata
                 sizes = [entry.stat().st_size for entry in os.scandir(current.path) if entry.is_file()]
                 state.files, state.size = len(sizes), sum(sizes)
         except DataError as error:
@@ -374,20 +374,20 @@ class _Inspection:
             return False
         except FileNotFoundError:
             return True
-        if bookkeeping is not None and bookkeeping.configuration:
-            state.configuration = decode_configuration(bookkeeping.configuration)
+        if metadata is not None and metadata.configuration:
+            state.configuration = decode_configuration(metadata.configuration)
         return True
 
     def _fit(self, recovered: Recovered) -> None:
         state = self.report.state
-        bookkeeping = None if state is None else state.bookkeeping
+        metadata = None if state is None else state.bookkeeping
         installed = 0 if state is None else state.installed
         try:
-            begun = fit(_NoRestart(), recovered, f"{self._group}/wal", bookkeeping, installed)
+            begun = fit(_NoRestart(), recovered, f"{self._group}/wal", metadata, installed)
         except DataError as error:
             self._damage(error)
             return
-        index = 0 if bookkeeping is None else bookkeeping.index
+        index = 0 if metadata is None else metadata.index
         newest = None if state is None else state.configuration
         if begun.memberships:
             newest = decode_configuration(payload_of(begun.memberships[-1]))

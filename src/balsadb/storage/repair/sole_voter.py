@@ -100,7 +100,7 @@ def _build(
     meta = directory.meta
     store = StateStore(current.path)
     try:
-        held = store.bookkeeping
+        held = store.metadata
         wal, recovered = open_log(
             files, directory.wal_path, meta.store_id, WalOptions(), held, current.installed
         )
@@ -148,7 +148,7 @@ def _advance(
     """Bring the state at `path` to the end of the log and one entry further, the new configuration."""
     store = StateStore(path)
     try:
-        machine = StateMachine(first_members(meta, recovered), store, store.bookkeeping)
+        machine = StateMachine(first_members(meta, recovered), store, store.metadata)
         last = recovered.last_index
         skips = verdicts_in(recovered.appliers)
         while machine.applied_index < last:
@@ -156,7 +156,7 @@ def _advance(
         payload, index = encode_configuration(new), last + 1
         machine.apply_membership(index, term, machine.log_time_ms, new.voters, new.removed, payload)
         _bring(machine, store)
-        held = store.bookkeeping
+        held = store.metadata
         assert held is not None
         return held
     finally:

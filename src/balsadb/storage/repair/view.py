@@ -100,11 +100,11 @@ def committed_machine(
     `group` is the directory of the Raft group. Raises DataError when log or state can't be trusted.
     """
     with open_state(current) as store:
-        bookkeeping = None if store is None else store.bookkeeping
+        metadata = None if store is None else store.metadata
         directory = f"{group}/wal"
         index = LogIndex()
         recovered = replay_log(directory, meta.store_id, index)
-        machine = StateMachine(first_members(meta, recovered), store, bookkeeping)
+        machine = StateMachine(first_members(meta, recovered), store, metadata)
         first, skips = machine.applied_index + 1, verdicts_in(recovered.appliers)
         last = recovered.last_index if whole_log else recovered.hard_state.commit
         for entry in read_entries(directory, index, first, last):

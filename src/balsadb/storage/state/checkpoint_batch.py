@@ -25,7 +25,7 @@ from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, Range, quoted, unq
 RECORD: Final = b"d"
 NAMED_RECORD: Final = b"e"
 RECORDS_END: Final = b"f"
-BOOKKEEPING: Final = b"m"
+METADATA: Final = b"m"
 SESSION: Final = b"s"
 SESSIONS_END: Final = b"t"
 EXPIRY: Final = b"x"
@@ -89,9 +89,9 @@ class CheckpointBatch:
         del self._into[stored_key(key)]
         self._count(0)
 
-    def bookkeeping(self, data: bytes) -> None:
+    def metadata(self, data: bytes) -> None:
         """Replace the state metadata."""
-        self._into[BOOKKEEPING] = data
+        self._into[METADATA] = data
         self._count(len(data))
 
     def put_session(self, id: bytes, data: bytes) -> None:

@@ -45,9 +45,9 @@ from balsadb.storage.io.files import Files
 from balsadb.storage.io.space import SpaceKeeper
 from balsadb.storage.io.writeback import HANDED_BYTES, Writeback
 from balsadb.storage.state.checkpoint_batch import (
-    BOOKKEEPING,
     EXPIRY,
     EXPIRY_END,
+    METADATA,
     NAMED_RECORD,
     RECORD,
     RECORDS_END,
@@ -184,9 +184,9 @@ class StateStore:
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
     @property
-    def bookkeeping(self) -> StateMetadata | None:
+    def metadata(self) -> StateMetadata | None:
         """The metadata of the newest checkpoint; None if there is none."""
-        data = self._do("read", lambda: self._database.get(BOOKKEEPING))
+        data = self._do("read", lambda: self._database.get(METADATA))
         return None if data is None else decode_metadata(data)
 
     # ------------------------------------------------------------------ reads

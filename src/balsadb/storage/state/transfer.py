@@ -41,13 +41,13 @@ class Outgoing:
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
         copy = store.copy_to(directory)
         try:
-            bookkeeping = copy.bookkeeping  # the snapshot's own, never the running node's (rule C2)
+            metadata = copy.metadata  # the snapshot's own, never the running node's (rule C2)
         finally:
             copy.close()
-        if bookkeeping is None:
+        if metadata is None:
             raise StorageError(f"{directory}: there is no state to be sent yet")
         files = tuple(_describe(directory, name) for name in sorted(os.listdir(directory)) if _travels(name))
-        return cls(directory, Offer(bookkeeping.index, bookkeeping.term, files))
+        return cls(directory, Offer(metadata.index, metadata.term, files))
 
     def chunk(self, file: int, offset: int) -> Chunk:
         """Read the chunk of a file that begins at `offset`."""
@@ -122,12 +122,12 @@ class Incoming:
         self._move(path)
         store = directory.open(path)
         try:
-            bookkeeping = store.bookkeeping
-            if bookkeeping is None or (bookkeeping.index, bookkeeping.term) != (
+            metadata = store.metadata
+            if metadata is None or (metadata.index, metadata.term) != (
                 self.offer.index,
                 self.offer.term,
             ):
-                problem = f"it holds {bookkeeping} and was offered as {self.offer.index}"
+                problem = f"it holds {metadata} and was offered as {self.offer.index}"
                 raise DataError(path, None, problem, "The transfer begins anew by itself")
             directory.switch(os.path.basename(path), self.offer.index)
         except BaseException:
