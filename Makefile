@@ -23,7 +23,7 @@ USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
 # The tests of the compiled package. The other folders replace compiled classes with test doubles.
 COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
-	kv/commands/test_lcs.py server/runtime/test_native_disk.py server/clients/test_operators.py deploy/test_native.py \
+	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
 	fuzz/commands)
 
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))

@@ -11,7 +11,6 @@ import pytest
 from balsadb.server.config import make_config
 from balsadb.server.node import DRAIN_SECONDS_MAX
 from balsadb.server.runtime.failure import EXIT_FAULT
-from balsadb.server.runtime.native_disk import NICE
 from installed import require
 from operations_page import PAGE, settings
 
@@ -65,10 +64,6 @@ def test_it_says_no_more_of_its_start_than_is_true():
 
 def test_it_may_open_the_files_that_ten_thousand_clients_need():
     assert int(value("LimitNOFILE")) >= 20_000
-
-
-def test_the_thread_that_syncs_the_log_may_have_its_priority():
-    assert int(value("LimitNICE")) == NICE
 
 
 @pytest.mark.parametrize("name", ["NoNewPrivileges", "PrivateTmp", "ProtectHome", "RestrictSUIDSGID"])

@@ -12,21 +12,9 @@ import time
 import pytest
 
 from balsadb.server import sockets
-from balsadb.server.sockets import round_trip_us
 
 SO_ATTACH_FILTER = 26
 SO_DETACH_FILTER = 27
-
-
-def test_the_round_trip_of_a_connection_on_this_machine_is_short():
-    with (
-        socket.create_server(("127.0.0.1", 0)) as listening,
-        socket.create_connection(listening.getsockname()) as connection,
-    ):
-        if sys.platform.startswith("linux"):
-            assert 0 < round_trip_us(connection) < 100_000
-        else:
-            assert round_trip_us(connection) == 0
 
 
 def cut_off(connection: socket.socket) -> None:

@@ -77,20 +77,15 @@ def propose_membership(core: Core, leader: Leader, payload: bytes) -> Index | No
     return append_own(core, leader, EntryKind.MEMBERSHIP, payload).index
 
 
-def check_proposal(message: Propose) -> None:
-    """Raise ProtocolError when no leader may append what is proposed."""
-    for payload in message.payloads:
-        if len(payload) > PAYLOAD_BYTES_MAX:
-            raise ProtocolError(f"node {message.source} proposes {len(payload)} bytes in one payload")
-
-
 def handle_propose(core: Core, message: Propose) -> None:
     """Append what a follower proposes, if this node leads exactly the term it is addressed to (rule P1)."""
     leader = core.state
     if not isinstance(leader, Leader):
         core.outbox.append(ProposeRejected(core.id, message.source, core.term, False))
         return
-    check_proposal(message)
+    for payload in message.payloads:
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            raise ProtocolError(f"node {message.source} proposes {len(payload)} bytes in one payload")
     for payload in message.payloads:
         if not admit(core, leader, payload, message.source):
             core.outbox.append(ProposeRejected(core.id, message.source, core.term, True))

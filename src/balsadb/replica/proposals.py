@@ -77,7 +77,7 @@ class Proposals:
         """When Raft last refused a payload; the next attempt waits for a tick after it."""
         self.level = 0
         """Feature level of the batches that are made from now on (`kv.protocol.features`)."""
-        self.batching = WriteBatching(node, options)
+        self.batching = WriteBatching(options)
         self.wait = Wait.NOT
         """How long the queued requests wait for more."""
 

@@ -14,10 +14,9 @@ from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
-from balsadb.raft.messages import ApplyReport, Message, Propose
+from balsadb.raft.messages import ApplyReport, Message
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
-from balsadb.raft.replication import check_proposal
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
 from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
@@ -199,7 +198,6 @@ class Replica:
         node, executor = self.node, self._executor
         return bool(
             self.requests.finished
-            or self._proposals.batching.nodes.waiting
             or executor.handed
             or executor.due
             or self.repair.has_work
@@ -349,10 +347,7 @@ class Replica:
 
     def step(self, message: Message) -> None:
         """Take a message of another node. Raises ProtocolError at a malformed one, which changed nothing."""
-        if type(message) is Propose and self.node.role is Role.LEADER and message.term == self.node.term:
-            check_proposal(message)  # check now, while the error can be traced to its sender
-            self._proposals.batching.nodes.hold(message, self.wall_ms, self.now_ms)
-        elif type(message) is ApplyReport:
+        if type(message) is ApplyReport:
             self.repair.due |= self.repair.reports.take(message)
         else:
             self.node.step(message, self.wall_ms, self.now_ms)
@@ -415,12 +410,8 @@ class Replica:
         """
         return self._executor.install(base, metadata, sessions)
 
-    def peer_up(self, peer: NodeId, distance_us: int = 0) -> None:
-        """Note that messages can reach `peer` again; what it may have missed is sent again (rule P3).
-
-        `distance_us` is the shortest round trip in microseconds, as far as it is known.
-        """
-        self._proposals.batching.nodes.place(peer, distance_us)
+    def peer_up(self, peer: NodeId) -> None:
+        """Note that messages can reach `peer` again; what it may have missed is sent again (rule P3)."""
         self.node.peer_up(peer)
         self.repair.reports.wanted = self.repair.due = True
         if peer == self.node.leader:
@@ -603,7 +594,6 @@ class Replica:
             for request in self._long.go():
                 proposals.add(request)
         proposals.flush(now_ms, disk_idle)
-        proposals.batching.nodes.flush(self.wall_ms, now_ms)
 
     def _take(self, ready: Ready, effects: Effects) -> None:
         """Process a `Ready`, except for its committed entries."""
@@ -637,7 +627,7 @@ class Replica:
         if self._observed.messages:
             effects.published, self._observed.messages = self._observed.messages, []
         waits = self._proposals.wait, self._reads.wait
-        effects.soon = Wait.BRIEFLY in waits or self._proposals.batching.nodes.waiting
+        effects.soon = Wait.BRIEFLY in waits
         effects.again |= Wait.LOOK in waits
 
     def awaits(self, prefetch: Prefetch) -> bool:

@@ -45,7 +45,6 @@ from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import leaves_garbage, tune_garbage_collector
-from balsadb.server.runtime.native_disk import fastest_disk
 from balsadb.server.status.introspection import Introspection, Parts
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
@@ -139,7 +138,7 @@ class Node:
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
         """Create the driver, which runs the replica and writes its log, and the checkpoint writer."""
         config, data, loop = self.config, self._data, asyncio.get_running_loop()
-        self._driver = Driver(self.replica, data.wal, self._clock, loop, fastest_disk())
+        self._driver = Driver(self.replica, data.wal, self._clock, loop)
         self._driver.on_configuration = self._configuration_changed
         self._admission.configuration_changed()
         self._checkpoints = CheckpointWriter(

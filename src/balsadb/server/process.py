@@ -9,7 +9,6 @@ from typing import Any
 
 from balsadb.errors import UsageError
 from balsadb.server.config import AUTO, ServeConfig
-from balsadb.server.http.aiohttp_import import import_for_serving
 from balsadb.server.node import Node
 from balsadb.server.peers import names
 from balsadb.server.runtime import descriptors
@@ -74,7 +73,7 @@ def run(config: ServeConfig) -> None:
         raise UsageError("BalsaDB servers run on Linux and macOS; Windows has no way to sync a file range")
     descriptors.raise_limit(config.max_clients)
     if config.http_listen is not None:
-        import_for_serving()
+        import aiohttp.web  # noqa: F401  # takes 0.3 s, which a running node would spend without heartbeats
     try:
         import uvloop
 

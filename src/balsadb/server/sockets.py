@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import resource
 import socket
-import struct
-import sys
 from typing import Final, Protocol
 
 from balsadb.util.address import format_address
@@ -21,9 +18,6 @@ KEEPALIVE_PROBES: Final = 4
 HIGH_DESCRIPTOR: Final = 65_536
 """Higher than the descriptors of most processes, yet low enough that the descriptor table stays small."""
 _SPARE_DESCRIPTORS: Final = 16
-
-_ROUND_TRIP_MIN: Final = struct.Struct("<148xI")
-"""Where Linux' `struct tcp_info` has the shortest round trip, in microseconds."""
 
 
 class Transport(Protocol):
@@ -95,16 +89,6 @@ def keep_unsent(connection: Socket, size: int) -> None:
     """
     if hasattr(socket, "TCP_NOTSENT_LOWAT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size)
-
-
-def round_trip_us(connection: Socket) -> int:
-    """Return the connection's minimum round-trip time; 0 if the system does not report it."""
-    if not sys.platform.startswith("linux"):
-        return 0
-    told = b""
-    with contextlib.suppress(OSError):  # emulations of Linux may lack TCP_INFO
-        told = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ROUND_TRIP_MIN.size)
-    return int(_ROUND_TRIP_MIN.unpack(told)[0]) if len(told) == _ROUND_TRIP_MIN.size else 0
 
 
 def hold_high(listening: int) -> int | None:

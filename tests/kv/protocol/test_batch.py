@@ -11,7 +11,6 @@ from balsadb.errors import LocalFault
 from balsadb.kv.protocol.batch import (
     FORMAT_VERSION,
     UnknownFormat,
-    count_commands,
     decode_batch,
     encode_batch,
 )
@@ -73,20 +72,3 @@ def test_a_payload_of_nested_arrays_is_no_batch():
 @given(st.binary())
 def test_no_bytes_raise(data):
     decode_batch(bytes([FORMAT_VERSION]) + data)
-
-
-@given(
-    st.integers(1, 2**62),
-    st.integers(0, 2**62),
-    st.integers(1, 2**62),
-    st.sampled_from([0, 1, 15, 16, 300, 70_000]),
-)
-def test_commands_are_counted_without_a_look_at_them(node, boot, sequence, count):
-    payload = encode_batch(node, boot, sequence, [[b"GET"]] * count)
-    assert count_commands(payload) == count
-
-
-@given(st.binary(max_size=40))
-def test_nothing_is_too_strange_to_be_counted(data):
-    assert count_commands(data) >= 0
-    assert count_commands(b"\x01\x94\xcf" + data) >= 0

@@ -56,8 +56,6 @@ _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
     TYPES: _SELECTED_DECODER,
     ROBUST: _SELECTED_DECODER,
 }
-_NUMBER_BYTES: Final = {0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8}
-"""How many bytes follow the first one of a msgpack number; small numbers have none."""
 _SELECTED: Final = bytes([TYPES])
 _ROBUST: Final = bytes([ROBUST])
 _WITH_USERS: Final = bytes([USERS])
@@ -80,21 +78,6 @@ def encode_batch(
         named = [(caller.start, caller.count, caller.user, caller.born) for caller in callers]
         return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))
     return _PLAIN + _ENCODER.encode((node, boot, sequence, commands))
-
-
-def count_commands(payload: bytes) -> int:
-    """Return the number of commands according to a payload's header; 0 if the header is malformed.
-
-    An estimate for callers that only need the size: nothing else is read, and nothing is checked.
-    """
-    place = 2  # skip the version and the outer array's header
-    for _ in range(3):  # node, boot, sequence
-        place += 1 + _NUMBER_BYTES.get(payload[place], 0) if place < len(payload) else 0
-    head = payload[place : place + 5]
-    if head and 0x90 <= head[0] <= 0x9F:
-        return head[0] & 0x0F
-    length = {0xDC: 2, 0xDD: 4}.get(head[0], 0) if head else 0
-    return int.from_bytes(head[1 : 1 + length], "big")
 
 
 def decode_batch(payload: bytes) -> Batch | None:

@@ -6,8 +6,8 @@ is correct.
 
 The replica asks "now, or wait until when?" and gets a `Wait`:
 
-* `writes.py`: may the waiting writes of this node become a batch? It asks
-  `clients.py` about the clients that were answered last, and `nodes.py` about the batches of other nodes.
+* `writes.py`: may the waiting writes of this node become a batch? It asks `clients.py` about the clients
+  that were answered last.
 * `reads.py`: may the queued reads send a ReadIndex request?
 * `applying.py`: may a follower apply committed entries now, or does it acknowledge its log write first?
 """

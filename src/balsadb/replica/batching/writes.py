@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.raft.node import Node
 from balsadb.replica.batching.clients import ClientBatching
-from balsadb.replica.batching.nodes import NodeBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
@@ -18,12 +16,9 @@ LONE_REQUESTS: Final = 2
 class WriteBatching:
     """Consulted before each batch, and notified when one is proposed or answered."""
 
-    def __init__(self, node: Node, options: ReplicaOptions) -> None:
-        self._node = node
+    def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._clients = ClientBatching(options)
-        self.nodes = NodeBatching(node, options)
-        """Batches of other nodes wait there for this node's, while it leads."""
         self._left_ms = 0
         """When the newest batch was proposed."""
 
@@ -32,18 +27,13 @@ class WriteBatching:
 
         `in_flight` is the number of requests in flight.
         """
-        if in_flight:
-            # Larger batches lower the latency of all clients, including those that wait.
-            options = self._options
-            busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
-            if busy and commands < options.collect_commands_min and in_flight + requests > LONE_REQUESTS:
-                return Wait.PROGRESS
-        else:
-            wait = self._clients.wait(commands, now_ms)
-            if wait is not Wait.NOT:
-                return wait
-        if self._node.leader == self._node.id and not self.nodes.join(commands, now_ms):
-            return Wait.BRIEFLY
+        if not in_flight:
+            return self._clients.wait(commands, now_ms)
+        # Larger batches lower the latency of all clients, including those that wait.
+        options = self._options
+        busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
+        if busy and commands < options.collect_commands_min and in_flight + requests > LONE_REQUESTS:
+            return Wait.PROGRESS
         return Wait.NOT
 
     def came(self, order: ConnectionOrder) -> None:

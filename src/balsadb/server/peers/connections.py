@@ -412,8 +412,7 @@ class Peers:
             return reason
         self._links[node] = transport
         self.connected = frozenset(self._links)
-        distance_us = sockets.round_trip_us(transport.get_extra_info("socket"))
-        self.driver.replica.peer_up(node, distance_us)
+        self.driver.replica.peer_up(node)
         self.driver.wake()
         try:
             await protocol.closed

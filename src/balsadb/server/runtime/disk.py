@@ -75,14 +75,6 @@ class Log(Protocol):
         """Write and sync; raises on any failure."""
         ...
 
-    def descriptor(self, write: WalWrite) -> int | None:
-        """Return the file into which the caller may write and sync instead; None: only `execute` can."""
-        ...
-
-    def failed(self, error: OSError) -> Exception:
-        """Record that the caller's own write failed, and return the exception to raise."""
-        ...
-
 
 class LogDisk:
     """Runs WAL writes, one at a time, and reports each to the event loop."""
@@ -108,7 +100,7 @@ class LogDisk:
         if not self._begun.empty():
             self._begun.get()
         self._waited = False
-        self._put(write)
+        self._queue.put(write)
 
     def let_begin(self) -> None:
         """Wait a moment until the sync of the newest write has begun.
@@ -122,23 +114,15 @@ class LogDisk:
 
     async def stop(self) -> None:
         """Finish the write in flight, and stop the thread."""
-        self._put(None)
+        self._queue.put(None)
         await self._loop.run_in_executor(None, self._worker.join, STOP_SECONDS)
-
-    def _put(self, write: WalWrite | None) -> None:
-        """Pass a write to the thread; None stops it."""
-        self._queue.put(write)
-
-    def _take(self) -> WalWrite | None:
-        """Block the thread until the next item is queued."""
-        return self._queue.get()
 
     def _run(self) -> None:
         wal, loop, done = self._wal, self._loop, self._done
         begun = partial(self._begun.put, None)
         while True:
             try:
-                if (write := self._take()) is None:
+                if (write := self._queue.get()) is None:
                     return
                 wal.execute(write, begun)
             except BaseException as error:

@@ -1,8 +1,7 @@
 """The file system interface of the storage layer.
 
 Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk in
-their place that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync. Only
-`server.runtime.native_disk` bypasses them, by a file's `descriptor`.
+their place that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync.
 
 What the callers rely on, as POSIX gives it:
 

@@ -10,8 +10,6 @@ One write is in flight at a time (rule W3):
 `note_end` may run in worker threads at any time, concurrently with all others. After a failed write or sync
 the object refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell
 (rule W4).
-
-Instead of `execute` the sync thread may itself write to the file that `descriptor` names, and sync it.
 """
 
 from __future__ import annotations
@@ -29,7 +27,6 @@ from balsadb.raft.entry import decode_entry
 from balsadb.raft.options import Recovered
 from balsadb.raft.ready import LogStart, WriteBatch
 from balsadb.raft.types import Entry, HardState, Index, Term
-from balsadb.storage.io.failures import failure
 from balsadb.storage.io.files import File, Files
 from balsadb.storage.io.space import remove_gently
 from balsadb.storage.wal import records, segments
@@ -337,18 +334,6 @@ class Wal:
         except BaseException as error:
             self._failure = str(error)
             raise
-
-    def descriptor(self, write: WalWrite) -> int | None:
-        """Return the file into which the caller may write and sync instead; None: only `execute` can."""
-        if write.new_segment is not None or self._file is None or self._failure is not None:
-            return None
-        return self._file.descriptor
-
-    def failed(self, error: OSError) -> Exception:
-        """Record that the caller's own write failed, and return the exception. The log is unusable then."""
-        refusal = failure("write or sync", self._index.places()[-1][0], error)
-        self._failure = str(refusal)
-        return refusal
 
     def complete(self, write: WalWrite) -> None:
         """Record that a write is durable, and index its entries. On the event loop."""
