@@ -62,13 +62,13 @@ def appendonlydir(directory, base, *increments):
     return path
 
 
-def import_path(cluster, path, goes_on=False, **more):
-    return files.import_file(str(path), Contact(cluster.servers[0]), PATIENCE_SECONDS, goes_on, **more)
+def import_path(cluster, path, resume=False, **more):
+    return files.import_file(str(path), Contact(cluster.servers[0]), PATIENCE_SECONDS, resume, **more)
 
 
-def import_bytes(cluster, directory, data, goes_on=False, **more):
+def import_bytes(cluster, directory, data, resume=False, **more):
     (directory / "file").write_bytes(data)
-    return import_path(cluster, directory / "file", goes_on, **more)
+    return import_path(cluster, directory / "file", resume, **more)
 
 
 def export(cluster, path, server=None):

@@ -107,7 +107,7 @@ def test_a_repeat_runs_nothing_twice_and_a_flush_removes_nothing_here(cluster, n
     new.set("other", "1")
     data = rdb(FUNCTION, text("old", b"1")) + aof("FLUSHALL", "INCR n", "RPUSH l a")
     for _ in range(2):
-        assert import_bytes(cluster, tmp_path, b"%b#TS:1700000000\r\n" % data, goes_on=True)
+        assert import_bytes(cluster, tmp_path, b"%b#TS:1700000000\r\n" % data, resume=True)
     assert (new.mget("other", "old", "n"), new.lrange("l", 0, -1)) == ([b"1", None, b"1"], [b"a"])
     assert new.fcall("seven", 0) == 7
 

@@ -140,7 +140,7 @@ def test_a_fault_loses_nothing_silently(cluster, new, tmp_path, monkeypatch, kin
         new.flushall()
         new.function_flush()
     if done.returncode or kind == "export":
-        assert import_path(cluster, path, goes_on=True)
+        assert import_path(cluster, path, resume=True)
     assert has_everything(new)
     assert os.listdir(work) == (["dump.rdb"] if kind == "export" else [])
 

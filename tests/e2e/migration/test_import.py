@@ -43,9 +43,9 @@ def ends(cluster, url):
     )
 
 
-def import_(cluster, url, goes_on=False):
+def import_(cluster, url, resume=False):
     """Import in this process, in which a test may have changed limits."""
-    return importing.import_(*ends(cluster, url), goes_on, False)
+    return importing.import_(*ends(cluster, url), resume, False)
 
 
 def test_everything_comes_over_and_is_compared(cluster, old, new):
@@ -88,7 +88,7 @@ def test_large_collections_are_copied_and_compared_in_slices(cluster, old, new, 
     monkeypatch.setattr(slices, "SLICE", 70)
     fill(old, MANY)
     new.set("list", "of another type")
-    assert import_(cluster, url_of(old), goes_on=True)
+    assert import_(cluster, url_of(old), resume=True)
     monkeypatch.undo()
     # As a whole they are the same as well, in the eyes of Redis.
     for key in old.scan_iter():

@@ -1,4 +1,4 @@
-"""Cuts a sequence into batches that are bounded in bytes and in length."""
+"""Splits a sequence into batches of bounded size and length."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ T = TypeVar("T")
 Command: TypeAlias = Sequence[Word]
 
 _ARGUMENT_BYTES = 16
-"""What an argument counts for besides its bytes, so that a batch is also bounded in arguments."""
+"""Overhead per argument, so that the byte limit also bounds the number of arguments."""
 
 
 def batches(
     items: Iterable[T], size: Callable[[T], int], bytes_max: int, items_max: int
 ) -> Iterator[list[T]]:
-    """Yield the items in their order. One that exceeds `bytes_max` is a batch by itself."""
+    """Yield batches in order. An item larger than `bytes_max` gets its own batch."""
     batch: list[T] = []
     total = 0
     for item in items:
@@ -33,5 +33,5 @@ def batches(
 
 
 def size_of(arguments: Command) -> int:
-    """Return about how many bytes arguments take on the wire."""
+    """Estimate the size of a command on the wire."""
     return sum([_ARGUMENT_BYTES + (len(one) if isinstance(one, bytes) else 0) for one in arguments])

@@ -24,7 +24,7 @@ def import_(
     follow: Annotated[
         bool, typer.Option("--follow", envvar="BALSADB_FOLLOW", help="Copy what changes, until Ctrl-C.")
     ] = False,
-    goes_on: Annotated[
+    resume: Annotated[
         bool,
         typer.Option(
             "--continue",
@@ -100,28 +100,30 @@ def import_(
     selection = Selection(*_databases(None if is_file else source, contact, from_db, to_db))
     with stopped_like_ctrl_c():
         if is_file:
-            is_whole = files.import_file(source, contact, timeout, goes_on, selection)
+            is_complete = files.import_file(source, contact, timeout, resume, selection)
         else:
             flags = Flags(source_user, source_password_file, source_tls_ca, source_tls_cert, source_tls_key)
             running = Source(Login.of(source, flags), timeout)
-            is_whole = importing.import_(running, Target(contact, timeout), selection, goes_on, follow)
-    if not is_whole:
+            is_complete = importing.import_(running, Target(contact, timeout), selection, resume, follow)
+    if not is_complete:
         raise typer.Exit(FAILED)
 
 
 def _is_file(source: str) -> bool:
-    is_named_so = source == "-" or source.endswith(
+    has_file_name = source == "-" or source.endswith(
         (".rdb", ".aof", ".manifest", ".gz", ".zst", "appendonlydir")
     )
-    is_path = ":" not in source and (os.sep in source or is_named_so)
-    is_there = os.path.exists(source) and (not os.path.isdir(source) or any(Path(source).glob("*.manifest*")))
-    return "://" not in source and (is_path or is_there)
+    is_path = ":" not in source and (os.sep in source or has_file_name)
+    is_present = os.path.exists(source) and (
+        not os.path.isdir(source) or any(Path(source).glob("*.manifest*"))
+    )
+    return "://" not in source and (is_path or is_present)
 
 
 def _databases(
     url: str | None, contact: Contact, only: int | None, into: int | None
 ) -> tuple[int | None, int | None]:
-    """Return the one database of the source that is asked for, and where it goes."""
+    """Return the selected source database and its target database; None where not specified."""
     if url is not None and (named := find_target(url, "the source")).names_database:
         if only not in (None, named.database):
             raise UsageError(f"the URL names database {named.database}, and --from-db {only}")

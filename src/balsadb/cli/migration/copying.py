@@ -1,7 +1,7 @@
-"""Makes keys here what they are in the source.
+"""Synchronizes keys from the source to the target.
 
-Keys are read in both places, and those that differ are written: to catch up with what clients have changed
-and to compare are the same.
+Each key is read on both sides and written if it differs, so one operation serves both to verify the copy and
+to catch up with client writes.
 """
 
 from __future__ import annotations
@@ -26,57 +26,57 @@ from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.pages import LIST
 
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
-"""What takes more memory in the source is copied in slices."""
-TOGETHER_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of values that are asked for at a time."""
+"""Keys that use more memory than this in the source are copied in slices."""
+PIPELINE_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Bytes of values requested in one pipeline."""
 SAMPLES: Final = 4_096
-"""Elements that `MEMORY USAGE` looks at first. All of a huge collection would block the source."""
+"""`SAMPLES` for the first `MEMORY USAGE`. Measuring all of a huge collection would block the source."""
 EXPIRY_TOLERANCE_MS: Final = 2_000
-"""Before Redis 7.0 one can only ask how much time is left."""
-_GONE: Final = -2
-"""The expiry time of a key that does not exist."""
+"""Redis before 7.0 lacks `PEXPIRETIME`, so expiry times are derived from `PTTL` and are inexact."""
+_NO_KEY: Final = -2
+"""The reply of `PEXPIRETIME` and `PTTL` for a missing key."""
 _STREAM_TYPES: Final = 15, 19, 21, 26, 27, KEY_METADATA
-"""What a stream's payload may begin with."""
+"""The type bytes with which a stream's `DUMP` payload can start."""
 
 
 @dataclass
 class Outcome:
-    """What became of some keys."""
+    """The result of synchronizing a batch of keys."""
 
     keys: list[bytes]
     differed: list[bytes] = field(default_factory=list)
-    """Keys that were written or removed here."""
+    """Keys that were written or deleted in the target."""
     failed: dict[bytes, str] = field(default_factory=dict)
-    """Keys that can't be here what they are there, and why."""
+    """Keys that could not be synchronized, with the reason."""
     streams: list[bytes] = field(default_factory=list)
     """Streams that may have consumer groups."""
 
 
 class Copier:
-    """Copies keys of one database of the source into one of the target. Threads may share it."""
+    """Copies keys from one source database to one target database. Thread-safe."""
 
     def __init__(self, source: Source, database: int, target: Target, into: int) -> None:
         self._source, self._database = source, database
         self._target, self._into = target, into
-        self._tells_dates = True
+        self._has_pexpiretime = True
 
     def copy(self, keys: list[bytes]) -> Outcome:
-        """Write keys that are not here."""
+        """Copy keys that are known to be missing from the target."""
         return self.sync(keys, is_new=True)
 
     def copy_missing(self, keys: list[bytes]) -> Outcome:
-        """Write those keys that are not here, and leave the others."""
+        """Copy only the keys that the target does not have."""
         short = [key for key in keys if len(key) <= KEY_BYTES_MAX]
         counts = self._target.run(self._into, [("EXISTS", key) for key in short])
         here = {key for key, count in zip(short, counts, strict=True) if count == 1}
         return self.copy([key for key in keys if key not in here])
 
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
-        """Make keys here what they are there. `is_new`: none of them is here."""
+        """Make the target's keys match the source. With `is_new` they are assumed to be missing."""
         outcome = Outcome(keys, failed={key: KEY_TOO_LONG for key in keys if len(key) > KEY_BYTES_MAX})
         sizes = self._sizes([key for key in keys if key not in outcome.failed])
         small = [one for one in sizes.items() if one[1] <= WHOLE_BYTES_MAX]
-        for some in batches(small, itemgetter(1), TOGETHER_BYTES_MAX, SCANNED):
+        for some in batches(small, itemgetter(1), PIPELINE_BYTES_MAX, SCANNED):
             self._sync_whole([key for key, _ in some], is_new, outcome)
         for key, size in sizes.items():
             if size > WHOLE_BYTES_MAX:
@@ -84,45 +84,48 @@ class Copier:
         return outcome
 
     def _sizes(self, keys: list[bytes]) -> dict[bytes, int]:
-        """Return how much memory keys take in the source; 0 where it does not tell."""
+        """Return each key's memory usage in the source; 0 if it is not available."""
 
         def measure(some: list[bytes], samples: int) -> dict[bytes, int]:
-            told = self._source.ask_each(
+            replies = self._source.ask_each(
                 self._database, some, lambda key: (b"MEMORY", b"USAGE", key, b"SAMPLES", samples)
             )
-            return {key: size if isinstance(size, int) else 0 for key, size in zip(some, told, strict=True)}
+            return {
+                key: size if isinstance(size, int) else 0 for key, size in zip(some, replies, strict=True)
+            }
 
         sizes = measure(keys, SAMPLES)
-        # Each element takes some bytes. So a size in between may be an estimate, and of few enough elements.
+        # A size above SAMPLES bytes may be an estimate. Measure again exactly if the key is small enough.
         return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
 
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
-        """Compare and write keys as `DUMP` and `RESTORE` bring them."""
+        """Compare and copy keys with `DUMP` and `RESTORE`."""
         payloads = self._source.ask_each(self._database, keys, lambda key: (b"DUMP", key))
-        dates = self._dates(keys)
+        expiries = self._expiry_times(keys)
         ours: list[Any] = [None] * (2 * len(keys))
         if not is_new:
             ours = self._target.run(self._into, [(n, key) for key in keys for n in (b"DUMP", b"PEXPIRETIME")])
         changed: list[Stored] = []
         gone: list[bytes] = []
-        for key, payload, date, own, own_date in zip(
-            keys, payloads, dates, ours[::2], ours[1::2], strict=True
+        for key, payload, expiry, own, own_expiry in zip(
+            keys, payloads, expiries, ours[::2], ours[1::2], strict=True
         ):
-            if isinstance(payload, CommandError) or isinstance(date, CommandError):
+            if isinstance(payload, CommandError) or isinstance(expiry, CommandError):
                 self._sync_slices(key, outcome)  # a reply was too long, or a permission is missing
-            elif payload is None or date == _GONE:
+            elif payload is None or expiry == _NO_KEY:
                 gone += [] if own is None else [key]
             else:
                 if _may_have_groups(payload):
                     outcome.streams.append(key)
-                if not (isinstance(own, bytes) and self._same_date(date, own_date) and is_same(payload, own)):
-                    changed.append(Stored(self._database, key, max(0, date), payload))
+                if not (
+                    isinstance(own, bytes) and self._same_expiry(expiry, own_expiry) and is_same(payload, own)
+                ):
+                    changed.append(Stored(self._database, key, max(0, expiry), payload))
         refused = self._target.write(self._into, changed)
         for one in changed:
             if one.key in refused:
-                self._sync_slices(
-                    one.key, outcome
-                )  # commands may bring what a payload can't, or tell why not
+                # Plain commands may succeed where RESTORE failed, or give a clearer error.
+                self._sync_slices(one.key, outcome)
             else:
                 outcome.differed.append(one.key)
         self._delete(gone, outcome)
@@ -131,20 +134,20 @@ class Copier:
         """Compare and write a key in slices."""
         there, here = self._source.asker(self._database, key), self._target.clerk(self._into).execute
         try:
-            kind, (date,) = there("TYPE", key).decode(), self._dates([key])
-            if isinstance(date, CommandError):
-                raise date
-            if kind == "none" or date == _GONE:
+            kind, (expiry,) = there("TYPE", key).decode(), self._expiry_times([key])
+            if isinstance(expiry, CommandError):
+                raise expiry
+            if kind == "none" or expiry == _NO_KEY:
                 self._delete([key], outcome)
                 return
             if kind == "stream":
                 outcome.streams.append(key)
             if not slices.is_equal(kind, there, here, key):
-                self._target.write_slices(self._into, key, slices.fetch(kind, there, key), date)
-            elif self._same_date(date, here("PEXPIRETIME", key)):
+                self._target.write_slices(self._into, key, slices.fetch(kind, there, key), expiry)
+            elif self._same_expiry(expiry, here("PEXPIRETIME", key)):
                 return
             else:
-                here(*(("PEXPIREAT", key, date) if date > 0 else ("PERSIST", key)))
+                here(*(("PEXPIREAT", key, expiry) if expiry > 0 else ("PERSIST", key)))
             outcome.differed.append(key)
         except CommandError as error:
             if not is_refusal(error):
@@ -152,7 +155,7 @@ class Copier:
             outcome.failed[key] = str(error)
 
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
-        """Remove keys that the source lacks, unless it has lost them."""
+        """Delete keys that are gone from the source, after checking that it has not lost its data."""
         for server in {self._source.server_of(key) for key in keys}:
             server.verify()  # a replica or a proxy keeps its connections when the data behind it is replaced
         for key, reply in zip(
@@ -163,22 +166,23 @@ class Copier:
             elif reply:
                 outcome.differed.append(key)
 
-    def _dates(self, keys: list[bytes]) -> list[Any]:
-        """Return when keys of the source expire as `PEXPIRETIME` does, or a CommandError for each."""
-        if self._tells_dates:
-            dates = self._source.ask_each(self._database, keys, lambda key: (b"PEXPIRETIME", key))
+    def _expiry_times(self, keys: list[bytes]) -> list[Any]:
+        """Return each source key's expiry time in the form of `PEXPIRETIME`, or its CommandError."""
+        if self._has_pexpiretime:
+            expiries = self._source.ask_each(self._database, keys, lambda key: (b"PEXPIRETIME", key))
             if not any(
-                isinstance(date, CommandError) and "pexpiretime" in str(date).lower() for date in dates
+                isinstance(expiry, CommandError) and "pexpiretime" in str(expiry).lower()
+                for expiry in expiries
             ):
-                return dates
-            self._tells_dates = False
+                return expiries
+            self._has_pexpiretime = False
         left = self._source.ask_each(self._database, keys, lambda key: (b"PTTL", key))
         now_ms = stream_groups.now_ms(self._source.asker(self._database, keys[0]))
         return [now_ms + time if isinstance(time, int) and time >= 0 else time for time in left]
 
-    def _same_date(self, date: int, own: object) -> bool:
-        tolerance = 0 if self._tells_dates else EXPIRY_TOLERANCE_MS
-        return isinstance(own, int) and abs(max(date, 0) - max(own, 0)) <= tolerance
+    def _same_expiry(self, expiry: int, own: object) -> bool:
+        tolerance = 0 if self._has_pexpiretime else EXPIRY_TOLERANCE_MS
+        return isinstance(own, int) and abs(max(expiry, 0) - max(own, 0)) <= tolerance
 
 
 def _may_have_groups(payload: bytes) -> bool:
@@ -192,7 +196,7 @@ def _may_have_groups(payload: bytes) -> bool:
 
 
 def is_same(payload: bytes, own: bytes) -> bool:
-    """Tell whether two payloads hold the same value, in whatever encoding."""
+    """Return whether two `DUMP` payloads hold the same value, regardless of encoding."""
     if payload == own:
         return True
     try:

@@ -1,4 +1,4 @@
-"""What an import could not copy. It stops nothing else, and is named at the end."""
+"""Collects what an import could not copy. The import continues, and reports the failures at the end."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from balsadb.cli.output import say
 from balsadb.util.printable import printable
 
 KEYS_MAX: Final = 10_000
-"""Keys that are remembered. Further failures are only counted."""
+"""Maximum number of failed keys to record. Further failures are only counted."""
 SHOWN: Final = 100
 NAME_BYTES_SHOWN: Final = 200
 
 
 class Failures:
-    """True when something is missing."""
+    """The failures of one import; truthy if there are any."""
 
     def __init__(self) -> None:
         self.keys: dict[tuple[int, bytes], str] = {}
-        """Why, by database of the source and key."""
+        """The reason, by source database and key."""
         self.more = 0
-        """Failures for which `keys` had no room. Whether their keys have come since is not known."""
+        """Failures beyond `KEYS_MAX`. A later retry may have copied their keys."""
         self._others: list[str] = []
 
     def __bool__(self) -> bool:
         return bool(self.keys or self.more or self._others)
 
     def add(self, database: int, reasons: Mapping[bytes, str]) -> None:
-        """Note keys that did not come, and why."""
+        """Record keys that were not copied, with the reasons."""
         for key, reason in reasons.items():
             if len(self.keys) < KEYS_MAX or (database, key) in self.keys:
                 self.keys[database, key] = reason
@@ -37,16 +37,16 @@ class Failures:
                 self.more += 1
 
     def add_other(self, what: str, reason: str) -> None:
-        """Note something that is no key, such as "the functions"."""
+        """Record a failure that is not about a key, such as "the functions"."""
         self._others.append(f"{what}: {reason}")
 
     def forget(self, database: int, keys: Iterable[bytes]) -> None:
-        """Note that keys are tried again."""
+        """Clear earlier failures of keys that were retried."""
         for key in keys if self.keys else ():
             self.keys.pop((database, key), None)
 
     def report(self) -> None:
-        """Print what is missing."""
+        """Print the failures to stderr."""
         for other in dict.fromkeys(self._others):
             say(printable(f"not copied: {other}"), error=True)
         for (database, key), reason in islice(self.keys.items(), SHOWN):

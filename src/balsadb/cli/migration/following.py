@@ -1,4 +1,4 @@
-"""Which keys clients change on one server of the source while it is copied: its keyspace events tell."""
+"""Tracks the keys that clients change on one source server, using keyspace notifications."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from balsadb.errors import BalsaError, CommandError
 
 SETTING: Final = "notify-keyspace-events"
 NEEDED: Final = "KA"
-"""Events by the name of the key, of all commands."""
+"""Keyspace channels (K) for all event classes (A)."""
 CHANGED_MAX: Final = 1_000_000
-"""Keys that are remembered. With more everything is compared once more."""
+"""Maximum number of changed keys to track. An overflow forces another full comparison."""
 PING_SECONDS: Final = 0.05
 WITHOUT_EVENTS: Final = "flushall", "flushdb", "swapdb"
-"""Commands that change whole databases and cause no event."""
+"""Commands that change whole databases without a notification."""
 
 
 class Follower:
-    """Notes what is changed, in a thread, between `start` and `stop`."""
+    """Collects changed keys in a background thread between `start` and `stop`."""
 
     def __init__(self, server: Server, only: int | None) -> None:
         """`only` is the database to follow; None for all."""
@@ -30,46 +30,46 @@ class Follower:
         self._changed: set[tuple[int, bytes]] = set()
         self._lock = threading.Condition()
         self._stopping = False
-        self._before: str | None = None
-        """The setting that the server had, while it has to be put back."""
-        self._heard_until = 0.0
-        """All events before this moment have arrived."""
+        self._original_setting: str | None = None
+        """The server's original setting, until it is restored."""
+        self._received_until = 0.0
+        """All notifications published before this monotonic time have arrived."""
         self._counters: list[str | None] = []
         self._has_gap = False
-        self._refusal: BalsaError | None = None
-        """Why it is of no use to wait for events."""
+        self._fatal_error: BalsaError | None = None
+        """A permanent error of the subscription, which makes waiting for notifications pointless."""
 
     def start(self) -> None:
-        """Begin. Raises CommandError when the server does not let its settings be changed."""
+        """Enable notifications and subscribe. Raises CommandError if the server denies either."""
         self._counters = self._read_counters()
-        self._before = self._read_setting()
+        self._original_setting = self._read_setting()
         try:
             self._enable_events()
         except CommandError:
-            self._before = None
+            self._original_setting = None
             raise
         threading.Thread(target=self._run, name="following", daemon=True).start()
         if not self._wait_for_events():
             raise CommandError("the source does not let anyone subscribe to its events")
 
     def take_gap(self) -> bool:
-        """Tell whether changes since the last call may have been missed."""
+        """Return whether changes may have been missed since the last call."""
         was_enabled = self._enable_events()
-        is_heard = self._wait_for_events()
+        is_current = self._wait_for_events()
         before, self._counters = self._counters, self._read_counters()
         with self._lock:
             has_gap, self._has_gap = self._has_gap, False
-        return has_gap or not was_enabled or not is_heard or before != self._counters
+        return has_gap or not was_enabled or not is_current or before != self._counters
 
     def _read_setting(self) -> str:
-        told = self._server.ask(0, "CONFIG", "GET", SETTING)
-        if not told:
+        reply = self._server.ask(0, "CONFIG", "GET", SETTING)
+        if not reply:
             raise CommandError(f"it does not tell its {SETTING}")
-        classes: str = told[1].decode()
+        classes: str = reply[1].decode()
         return classes
 
     def _enable_events(self) -> bool:
-        """Have the server publish its events; return whether it did already."""
+        """Enable keyspace notifications; return whether they were already enabled."""
         classes = self._read_setting()
         if set(NEEDED) <= set(classes):
             return True
@@ -77,24 +77,26 @@ class Follower:
         return False
 
     def _read_counters(self) -> list[str | None]:
-        """Return figures that change when a command changes keys without events."""
-        facts = self._server.info("commandstats")
-        return [facts.get(f"cmdstat_{name}") for name in WITHOUT_EVENTS]
+        """Return the command statistics that reveal changes made without a notification."""
+        stats = self._server.info("commandstats")
+        return [stats.get(f"cmdstat_{name}") for name in WITHOUT_EVENTS]
 
     def _wait_for_events(self) -> bool:
-        """Wait for the events of all changes until now; False when the server does not send them."""
+        """Wait for the notifications of all changes so far; False on timeout or error."""
         now = time.monotonic()
         with self._lock:
-            self._lock.wait_for(lambda: self._heard_until >= now or self._refusal, self._server.seconds)
-            if isinstance(self._refusal, SourceError):
-                raise self._refusal
-            return self._heard_until >= now
+            self._lock.wait_for(
+                lambda: self._received_until >= now or self._fatal_error, self._server.seconds
+            )
+            if isinstance(self._fatal_error, SourceError):
+                raise self._fatal_error
+            return self._received_until >= now
 
     def take(self) -> dict[int, list[bytes]]:
         """Return the keys that were changed since the last call, by database."""
-        is_heard = self._wait_for_events()
+        is_current = self._wait_for_events()
         with self._lock:
-            self._has_gap |= not is_heard
+            self._has_gap |= not is_current
             changed, self._changed = self._changed, set()
         by_database: dict[int, list[bytes]] = {}
         for database, key in changed:
@@ -102,10 +104,10 @@ class Follower:
         return by_database
 
     def stop(self) -> None:
-        """End, and put the server's setting back. Raises SourceUnreachable when that fails."""
+        """Stop, and restore the server's setting. Raises SourceUnreachable if that fails."""
         self._stopping = True
-        if self._before is not None and not set(NEEDED) <= set(self._before):
-            before, self._before = self._before, None
+        if self._original_setting is not None and not set(NEEDED) <= set(self._original_setting):
+            before, self._original_setting = self._original_setting, None
             try:
                 self._server.reset(SETTING, before)
             except SourceUnreachable:
@@ -125,22 +127,22 @@ class Follower:
                 is_final = isinstance(error, CommandError | SourceError)
                 with self._lock:
                     self._has_gap = True
-                    self._refusal = error if is_final else None
+                    self._fatal_error = error if is_final else None
                     self._lock.notify_all()
                 time.sleep(RETRY_SECONDS)
 
     def _receive(self, line: Line) -> None:
-        """Take the events that come before the answer to a PING."""
+        """Send a PING and process notifications up to its reply, which proves that none is in flight."""
         asked = time.monotonic()
         message = line.ask(["PING"], asked + self._server.seconds)
         while message != [b"pong", b""]:
-            self._note(message)
+            self._record(message)
             message = line.receive(time.monotonic() + self._server.seconds)
         with self._lock:
-            self._heard_until, self._refusal = asked, None
+            self._received_until, self._fatal_error = asked, None
             self._lock.notify_all()
 
-    def _note(self, message: object) -> None:
+    def _record(self, message: object) -> None:
         match message:
             case [b"pmessage", _, bytes(channel), _]:
                 place, _, key = channel.partition(b"__:")

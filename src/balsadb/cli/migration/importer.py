@@ -1,8 +1,8 @@
 """The passes of an import from a running source.
 
-One pass goes through the keys of the source and copies those that are missing here. Another one goes through
-the keys here, in the order in which they lie on disk, and compares each with the source. Keyspace events tell
-what clients change meanwhile, which is copied in between.
+The copy pass scans the source and copies the keys that the target lacks. The compare pass scans the target,
+in on-disk order, and compares each key with the source. Keyspace notifications report concurrent client
+writes, which are copied between batches.
 """
 
 from __future__ import annotations
@@ -31,19 +31,19 @@ if TYPE_CHECKING:
     from rich.progress import Progress
 
 THREADS: Final = 4
-"""How many copy at a time; each waits for the source or the target most of the time."""
-WAITING_MAX: Final = 4 * THREADS
-"""Groups of keys that may wait for them."""
+"""Worker threads. They mostly wait for the network, so the GIL is not a limit."""
+IN_FLIGHT_MAX: Final = 4 * THREADS
+"""Maximum number of key batches in flight."""
 PASSED_GROUPS: Final = 256
-"""Groups of keys that a pass goes through before it copies what has changed meanwhile."""
+"""Key batches that a pass processes before it catches up with client writes."""
 STREAMS_MAX: Final = 100_000
-"""Streams with consumer groups that are remembered. With more a switchover compares everything."""
+"""Maximum number of streams with consumer groups to track. Beyond it, a switchover compares all keys."""
 
 _Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
 
 
 class Importer:
-    """Copies a source into a cluster. Databases have their numbers in the source."""
+    """Copies a source into a cluster. Database numbers are those of the source."""
 
     def __init__(self, source: Source, target: Target, selection: Selection) -> None:
         self.source = source
@@ -52,29 +52,30 @@ class Importer:
         self._selection = selection
         self._followers: list[Follower] = []
         self._copiers: dict[int, Copier] = {}
-        """By database, for those that have had keys in the source during this import."""
+        """One for each source database that has had keys during this import."""
         self._has_gap = False
         self._pool = ThreadPoolExecutor(THREADS)
         self._streams: set[tuple[int, bytes]] = set()
-        """Database and key of streams with consumer groups: XREADGROUP, XACK and XCLAIM cause no events."""
+        """Database and key of streams with consumer groups. XREADGROUP, XACK and XCLAIM send no
+        notification."""
 
     # ------------------------------------------------------------------------ steps
 
     def databases(self) -> dict[int, Counts]:
-        """Return those of the selected databases that have keys in the source."""
+        """Return the selected databases that have keys in the source."""
         return {n: counts for n, counts in self.source.databases().items() if self._selection.takes(n)}
 
-    def check(self, goes_on: bool) -> None:
-        """Raise before anything is written when the source can't be trusted, or its keys can't come."""
+    def check(self, resume: bool) -> None:
+        """Check the source, the login and the target databases before anything is written."""
         self.source.verify()
         self._target.check_login()
         for number in [self._selection.target(number) for number in self.databases()]:
-            if not goes_on:
+            if not resume:
                 advice = "--continue makes it the same as that of the source, and removes what is not there"
                 self._target.check_empty(number, advice)
 
     def follow(self) -> str:
-        """Note what clients change from here on; return why that can't be, or nothing."""
+        """Start tracking client writes; return why that is impossible, or "" on success."""
         try:
             for server in self.source.servers:
                 self._followers.append(Follower(server, self._selection.only))
@@ -85,28 +86,32 @@ class Importer:
         return ""
 
     def copy(self, progress: Progress, is_new: bool = False) -> int:
-        """Copy the keys that are missing here; return how many. `is_new`: all of them are."""
+        """Copy the keys that the target lacks; return how many. `is_new`: the target is empty."""
         work = Copier.copy if is_new else Copier.copy_missing
         return self._pass(progress, "copied", self.source.scan, work)
 
     def compare(self, progress: Progress) -> int:
-        """Make the keys that are here what they are there; return how many differed."""
+        """Synchronize every key of the target with the source; return how many differed."""
         return self._pass(progress, "compared", self._scan_here, Copier.sync)
 
     def may_lack_keys(self) -> bool:
-        """Tell whether the source may have keys or values that no pass has seen and no event has named."""
+        """Return whether the source may have changes that both the passes and the notifications missed."""
         # A replica publishes no events while it resynchronizes.
-        return self.has_gap() or self.is_blind or any(server.is_replica for server in self.source.servers)
+        return (
+            self.has_gap()
+            or self.has_untracked_changes
+            or any(server.is_replica for server in self.source.servers)
+        )
 
     def shortfall(self, count: Callable[[Counts], int]) -> int:
-        """Return how many keys fewer than a count of the source's are here."""
+        """Return by how many keys the target falls short of `count`, summed over the databases."""
         return sum(
             max(0, count(counts) - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
             for number, counts in self.databases().items()
         )
 
     def catch_up(self) -> int:
-        """Copy what was changed since the last time; return how many keys that were."""
+        """Copy the keys that changed since the last call; return how many."""
         count = 0
         for follower in self._followers:
             for number, keys in follower.take().items():
@@ -115,25 +120,25 @@ class Importer:
         return count
 
     def catch_up_groups(self) -> int:
-        """Copy what consumer groups have done; return how many streams differed."""
+        """Synchronize the streams that have consumer groups; return how many differed."""
         return sum(
             self._sync(number, _grouped([key for database, key in self._streams if database == number]))
             for number in list(self._copiers)
         )
 
     @property
-    def is_blind(self) -> bool:
-        """Tell whether only a comparison finds some changes, however well the connections hold."""
+    def has_untracked_changes(self) -> bool:
+        """Whether some changes are not tracked at all, so that only a full comparison finds them."""
         return not self._followers or len(self._streams) >= STREAMS_MAX
 
     def has_gap(self) -> bool:
-        """Tell whether events since `forget_gap` may be lost."""
+        """Return whether notifications may have been lost since `forget_gap`."""
         for follower in self._followers:
             self._has_gap |= follower.take_gap()
         return self._has_gap
 
     def forget_gap(self) -> None:
-        """Note that a comparison of everything begins."""
+        """Clear the gap flag at the start of a full comparison, which covers any lost notifications."""
         self.has_gap()
         self._has_gap = False
 
@@ -146,7 +151,7 @@ class Importer:
         return sorted(here - set(map(self._selection.target, self._copiers)))
 
     def copy_functions(self) -> None:
-        """Copy the libraries of functions, if the source has any."""
+        """Copy the source's function libraries, if it has any."""
         try:
             for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
                 if unseal(payload):
@@ -160,14 +165,14 @@ class Importer:
                 self.failures.add_other("the functions", str(error))
 
     def close(self) -> None:
-        """End all connections, and leave the settings of the source as they were."""
+        """Close all connections, and restore the source's settings."""
         self._pool.shutdown(wait=False, cancel_futures=True)
         self._stop_following()
         self.source.close()
         self._target.close()
         self._pool.shutdown()
 
-    # ------------------------------------------------------------------------ parts
+    # ---------------------------------------------------------------------- helpers
 
     def _stop_following(self) -> None:
         while self._followers:
@@ -179,7 +184,7 @@ class Importer:
     def _pass(
         self, progress: Progress, what: str, scan: Callable[[int], Iterator[list[bytes]]], work: _Work
     ) -> int:
-        """Go through all databases that have or have had keys in the source; return how many differed."""
+        """Run `work` on each database that has or had keys in the source; return how many keys differed."""
         self.source.verify()
         counts = {number: counts.keys for number, counts in self.databases().items()}
         advance = partial(progress.advance, progress.add_task(what, total=sum(counts.values())))
@@ -190,8 +195,8 @@ class Importer:
                 differed += self._sync(
                     number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
                 )
-                # No group is in flight, whose older values would overwrite these. Past the keys that there
-                # were, a scan here would go on forever through those that are brought for it.
+                # No batch is in flight now, so none can overwrite newer values. Stop catching up after the
+                # initial key count, or a scan of the target could chase newly copied keys forever.
                 if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
                     self.catch_up()
         return differed
@@ -206,7 +211,7 @@ class Importer:
         work: _Work = Copier.sync,
         done: Callable[[int], None] = lambda _: None,
     ) -> int:
-        """Have groups of keys copied, some at a time; return how many keys differed."""
+        """Run `work` on batches of keys in the thread pool; return how many keys differed."""
         if database not in self._copiers:
             into = self._selection.target(database)
             self._copiers[database] = Copier(self.source, database, self._target, into)
@@ -218,22 +223,22 @@ class Importer:
             keys, future = waiting.popleft()
             outcome = future.result()
             in_flight.difference_update(keys)
-            self._note(database, outcome)
+            self._record(database, outcome)
             done(len(keys))
             return len(outcome.differed)
 
         for group in groups:
-            # SCAN may name a key twice, and two threads must not write the slices of one key.
+            # SCAN may return a key twice, and two threads must not write the slices of one key.
             keys = [key for key in dict.fromkeys(group) if key not in in_flight]
             in_flight.update(keys)
             waiting.append((keys, self._pool.submit(work, self._copiers[database], keys)))
-            if len(waiting) == WAITING_MAX:
+            if len(waiting) == IN_FLIGHT_MAX:
                 differed += finish()
         while waiting:
             differed += finish()
         return differed
 
-    def _note(self, database: int, outcome: Outcome) -> None:
+    def _record(self, database: int, outcome: Outcome) -> None:
         self.failures.forget(database, outcome.keys)
         self.failures.add(database, outcome.failed)
         if len(self._streams) < STREAMS_MAX:

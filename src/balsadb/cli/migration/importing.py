@@ -1,7 +1,7 @@
-"""`balsadb import URL`: everything that a running source holds, while its clients go on.
+"""`balsadb import URL`: copies a running source while its clients keep writing.
 
-What differs for more than a moment is copied once more, or named at the end. With `--follow` a switchover
-waits for the last changes only.
+Keys that still differ are copied again, or reported at the end. With `--follow`, a switchover only has to
+wait for the last changes.
 """
 
 from __future__ import annotations
@@ -24,34 +24,34 @@ if TYPE_CHECKING:
     from rich.progress import Progress
 
 ROUNDS_MAX: Final = 20
-"""How often what has changed meanwhile is copied after a pass."""
+"""Maximum number of catch-up rounds after a pass."""
 COMPARISONS_MAX: Final = 3
-"""How often everything is compared where changes can't be followed."""
-FEW: Final = 1_000
-"""So few changed keys end these rounds."""
+"""Maximum number of full comparisons when changes can't be tracked."""
+CAUGHT_UP_KEYS: Final = 1_000
+"""Catching up ends when a round has fewer changed keys than this."""
 PAUSE_SECONDS: Final = 0.5
 
 
-def import_(source: Source, target: Target, selection: Selection, goes_on: bool, follows: bool) -> bool:
+def import_(source: Source, target: Target, selection: Selection, resume: bool, follows: bool) -> bool:
     """Copy a source into a cluster and compare them; True when they are equal. Closes both."""
     with closing(Importer(source, target, selection)) as importer:
-        importer.check(goes_on)
+        importer.check(resume)
         try:
-            differed = _copy(importer, goes_on, follows)
+            differed = _copy(importer, resume, follows)
             selection.report(source.databases())
-            return _conclude(importer, differed)
+            return _report_result(importer, differed)
         except BaseException:
             importer.failures.report()
             say("The import is incomplete. The same command with --continue goes on.", error=True)
             raise
 
 
-def _copy(importer: Importer, goes_on: bool, follows: bool) -> int:
-    """Return how many keys clients still change."""
+def _copy(importer: Importer, resume: bool, follows: bool) -> int:
+    """Run all passes; return how many keys clients are still changing."""
     if reason := importer.follow():
         say(f"What clients change meanwhile can't be followed ({reason}), so stop them first.")
     with show_progress() as progress:
-        importer.copy(progress, is_new=not goes_on)
+        importer.copy(progress, is_new=not resume)
         differed = _compare(importer, progress)
         if follows:
             _follow(importer)
@@ -63,18 +63,18 @@ def _copy(importer: Importer, goes_on: bool, follows: bool) -> int:
 
 def _catch_up(importer: Importer) -> None:
     for _ in range(ROUNDS_MAX):
-        if importer.catch_up() < FEW:
+        if importer.catch_up() < CAUGHT_UP_KEYS:
             return
 
 
 def _follow(importer: Importer) -> None:
-    """Copy changes until Ctrl-C, which lets the round end: its keys would not be named again."""
+    """Copy changes until Ctrl-C. The current round finishes first, or its keys would be lost."""
     stopping = False
 
     def stop(*_: object) -> None:
         nonlocal stopping
         stopping = True
-        signal.signal(signal.SIGINT, signal.default_int_handler)  # a second one interrupts
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C interrupts at once
 
     before = signal.signal(signal.SIGINT, stop)
     try:
@@ -90,25 +90,25 @@ def _follow(importer: Importer) -> None:
 
 
 def _compare(importer: Importer, progress: Progress) -> int:
-    """Compare everything until nothing differs or no change was missed; return how many keys still do."""
+    """Compare all keys until none differs or no change was missed; return how many still differ."""
     for server in importer.source.servers:
         server.wait_for_master()
     differed = 0
     for _ in range(COMPARISONS_MAX):
-        searches = importer.may_lack_keys()
+        rescans = importer.may_lack_keys()
         importer.forget_gap()
-        differed = importer.copy(progress) if searches else 0
+        differed = importer.copy(progress) if rescans else 0
         differed += importer.compare(progress)
         _catch_up(importer)
-        if not searches and importer.shortfall(attrgetter("keys")):
+        if not rescans and importer.shortfall(attrgetter("keys")):
             importer.copy(progress)
-        if not importer.has_gap() and (not importer.is_blind or (searches and not differed)):
+        if not importer.has_gap() and (not importer.has_untracked_changes or (rescans and not differed)):
             return 0
     return differed
 
 
 def _finish(importer: Importer) -> int:
-    """Copy the last changes; return how many keys clients still change."""
+    """Copy the last changes; return how many keys clients are still changing."""
     changed = 0
     for _ in range(ROUNDS_MAX):
         changed = importer.catch_up() + importer.catch_up_groups()
@@ -118,12 +118,12 @@ def _finish(importer: Importer) -> int:
     return changed
 
 
-def _conclude(importer: Importer, differed: int) -> bool:
-    """Say how it ended; return whether everything is here."""
+def _report_result(importer: Importer, differed: int) -> bool:
+    """Print the result; return whether the import is complete."""
     for number in importer.databases_only_here():
         say(f"Database {number} has keys here and none in the source; it is left as it is.")
     keys = sum(counts.keys for counts in importer.databases().values())
-    missing = importer.shortfall(attrgetter("lasting"))
+    missing = importer.shortfall(attrgetter("persistent"))
     has_gap = importer.has_gap()
     importer.source.verify()
     if importer.failures:

@@ -1,4 +1,4 @@
-"""How to reach the source of an import: its address, password and TLS. None of it is BalsaDB's."""
+"""The address, credentials and TLS settings of an import's source, as opposed to the target's."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Flags:
 
 @dataclass(frozen=True)
 class Login:
-    """What a connection to the source needs."""
+    """The parameters for connecting to the source."""
 
     address: Address
     credentials: Credentials | None = None
@@ -40,7 +40,7 @@ class Login:
 
     @classmethod
     def of(cls, url: str, flags: Flags | None = None) -> Login:
-        """`url` is one as Redis clients take it, or HOST:PORT. Raises UsageError."""
+        """Build a login from a Redis URL or HOST:PORT, and the flags. Raises UsageError."""
         flags = flags or Flags()
         named = find_target(url, "the source")
         if len(named.addresses) > 1:
@@ -59,12 +59,12 @@ class Login:
         return cls(named.addresses[0], credentials, _context(flags) if has_tls else None)
 
     def with_tls(self) -> Login:
-        """Return the same with TLS, for a source that has turned out to speak it."""
+        """Return a copy with TLS enabled, for a source that turned out to require it."""
         return replace(self, tls=_context(Flags()))
 
 
 def _context(flags: Flags) -> SSLContext:
-    """What the flags leave open is as for BalsaDB, whose CA is trusted beside those of this machine."""
+    """Build the TLS context. Unset flags fall back to BalsaDB's TLS settings plus the system CAs."""
     from balsadb.util import tls  # ssl takes a while to import
 
     ours = from_environment() or Tls()

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 def show_progress() -> Progress:
-    """Return a bar for what is done and what there is to do."""
+    """Return a progress display with a count and the remaining time."""
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
     columns = TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()

@@ -1,4 +1,4 @@
-"""Which databases of the source an import takes, and where it puts them."""
+"""Selects the source databases to import, and maps them to target databases."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from balsadb.kv.store.databases import DATABASES
 
 
 class Selection(NamedTuple):
-    """By default all databases, each into the one with its number."""
+    """By default every database is imported into the one with the same number."""
 
     only: int | None = None
     into: int | None = None
 
     def takes(self, database: int) -> bool:
-        """Tell whether a database of the source is imported."""
+        """Return whether a source database is selected."""
         return self.only in (None, database)
 
     def target(self, database: int) -> int:
-        """Return where a database of the source goes. Raises UsageError when BalsaDB has no such database."""
+        """Return the target of a source database. Raises UsageError if it is out of range."""
         number = database if self.into is None else self.into
         if number >= DATABASES:
             raise UsageError(
@@ -31,7 +31,7 @@ class Selection(NamedTuple):
         return number
 
     def report(self, databases: Iterable[int]) -> None:
-        """Name those of the source's databases that are left out."""
+        """Print the source databases that were skipped."""
         if others := sorted({number for number in databases if not self.takes(number)}):
             listed = ", ".join(map(str, others))
             say(f"Only database {self.only} was asked for. The source also has keys in: {listed}.")

@@ -1,4 +1,4 @@
-"""One server of the source. What it is asked changes no data, so it may be asked again."""
+"""One server of the source. The commands sent to it change no data, so they are safe to retry."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ from balsadb.util.address import format_address
 
 RETRY_SECONDS: Final = 0.5
 SCANNED: Final = 512
-"""Keys that it is asked for at a time."""
+"""The `COUNT` of `SCAN`, and the size of a batch of keys."""
 MASTER_SILENCE_SECONDS: Final = 15.0
-"""How long a replica may hear nothing. A master pings every 10 s by default."""
+"""How long a replica may receive nothing from its master, which pings every 10 s by default."""
 _RESET_SECONDS: Final = 5.0
 _CLOCK_SLACK_SECONDS: Final = 60
-"""By how much the uptime of a server without a `run_id` may fall short of our clock."""
-_PASSING: Final = frozenset({"BUSY", "LOADING", "TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN"})
-"""Errors that say nothing about a key, and may pass."""
+"""Allowed drift between our clock and the uptime of a server that reports no `run_id`."""
+_TRANSIENT: Final = frozenset({"BUSY", "LOADING", "TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN"})
+"""Transient errors about the server, not about a key; the command is retried."""
 _REDIRECTS: Final = frozenset({"MOVED", "ASK"})
 _REPLY_TYPES: Final[dict[Word, type]] = {
     **dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN", "LRANGE", "XRANGE", "XPENDING", "XINFO"), list),
     **dict.fromkeys(("INFO", "FUNCTION"), bytes),
 }
-"""Where another reply would pass for an empty one."""
+"""Expected reply types, for commands where a wrong type could be mistaken for an empty result."""
 _LOGIN_REMEDY: Final = (
     "Give its password in the URL (redis://USER:PASSWORD@HOST:PORT), "
     f"with --source-password-file FILE or in {PASSWORD_VARIABLE}"
@@ -45,7 +45,7 @@ _LOGIN_REMEDY: Final = (
 
 
 class SourceError(BalsaError):
-    """The source can't be read or trusted, which ends the import."""
+    """The source can't be read or trusted; aborts the import."""
 
 
 class SourceUnreachable(SourceError):
@@ -53,30 +53,30 @@ class SourceUnreachable(SourceError):
 
 
 class Counts(NamedTuple):
-    """The keys of a database."""
+    """The key counts of a database."""
 
     keys: int
-    lasting: int
-    """At least so many of them will not expire."""
+    persistent: int
+    """A lower bound on the number of keys that will not expire."""
 
 
 class Server:
-    """Each thread that uses it gets connections of its own.
+    """A client for one source server, with separate connections for each thread.
 
-    Every new connection checks that this is still the process that answered first. A server that restarts
-    empty would otherwise look like one whose clients have deleted everything.
+    Every new connection checks that the server has not restarted. A server that restarts empty would
+    otherwise look as if its clients had deleted every key.
     """
 
     def __init__(self, login: Login, seconds: float) -> None:
-        """`seconds` is how long it may take to answer, and how long it may be away."""
+        """`seconds` is the reply timeout, and also how long an outage is retried."""
         self.name = format_address(*login.address)
         self.seconds = seconds
         self._login = login
-        self._lines: dict[tuple[int, int], Line] = {}
+        self._connections: dict[tuple[int, int], Line] = {}
         """By thread and database."""
         self._lock = threading.Lock()
-        self._facts: dict[str, str] = {}
-        """What INFO said last."""
+        self._last_info: dict[str, str] = {}
+        """The fields of the latest INFO reply."""
         self._started: float | None = None
         self._is_closed = False
 
@@ -90,13 +90,13 @@ class Server:
         return reply
 
     def ask_all(self, database: int, commands: Sequence[Command]) -> list[Any]:
-        """Return the replies to commands; a refusal is a CommandError among them. Raises SourceError."""
-        patient_until = time.monotonic() + self.seconds
+        """Run a pipeline; error replies are returned as CommandError. Raises SourceError."""
+        deadline = time.monotonic() + self.seconds
         while commands:
             try:
-                replies = self._line(database).ask_all(commands, time.monotonic() + self.seconds)
+                replies = self._connection(database).ask_all(commands, time.monotonic() + self.seconds)
                 errors = [reply for reply in replies if isinstance(reply, CommandError)]
-                problem = next((str(error) for error in errors if error.code in _PASSING), None)
+                problem = next((str(error) for error in errors if error.code in _TRANSIENT), None)
                 if any(error.code in _REDIRECTS for error in errors):
                     raise SourceError(f"slots are moving from {self.name}; wait until the resharding is over")
                 if problem is None:
@@ -112,7 +112,7 @@ class Server:
             except KeyboardInterrupt:
                 self._drop(database)  # the next command would get this one's reply
                 raise
-            if time.monotonic() > patient_until or not self._facts or self._is_closed:
+            if time.monotonic() > deadline or not self._last_info or self._is_closed:
                 raise SourceUnreachable(f"the source can't be read: {problem}")
             time.sleep(RETRY_SECONDS)
         return []
@@ -125,16 +125,18 @@ class Server:
         """Return the databases that have keys."""
         found = {}
         for name, line in self.info("keyspace").items():
-            facts = dict(part.partition("=")[::2] for part in line.split(","))
-            keys = int(facts["keys"])
-            expiring = sum(int(facts.get(n, 0)) for n in ("expires", "subexpiry", "keys_with_volatile_items"))
+            fields = dict(part.partition("=")[::2] for part in line.split(","))
+            keys = int(fields["keys"])
+            expiring = sum(
+                int(fields.get(n, 0)) for n in ("expires", "subexpiry", "keys_with_volatile_items")
+            )
             found[int(name.removeprefix("db"))] = Counts(keys, max(0, keys - expiring))
         if not found and (keys := self.ask(0, "DBSIZE")):  # a proxy may leave the section empty
             found[0] = Counts(keys, 0)
         return found
 
     def scan(self, database: int) -> Iterator[list[bytes]]:
-        """Yield all keys, some at a time; one may come twice."""
+        """Yield all keys in batches; a key may appear twice."""
         cursor = b"0"
         while True:
             cursor, keys = self.ask(database, "SCAN", cursor, "COUNT", SCANNED)
@@ -144,12 +146,12 @@ class Server:
                 return
 
     def reset(self, setting: str, value: str) -> None:
-        """Put a setting back, in one short attempt and whatever state the server is in."""
+        """Restore a setting in one short attempt, even if the server would fail `verify`."""
         login, seconds = self._login, min(self.seconds, _RESET_SECONDS)
         try:
             with Line(login.address, seconds, login.credentials, login.tls or False) as line:
-                facts = parse_info(to_python(line.ask(["INFO"], time.monotonic() + seconds)))
-                if not self._has_restarted(self._facts, facts):
+                fields = parse_info(to_python(line.ask(["INFO"], time.monotonic() + seconds)))
+                if not self._has_restarted(self._last_info, fields):
                     line.ask(["CONFIG", "SET", setting, value], time.monotonic() + seconds)
         except BalsaError as error:
             raise SourceUnreachable(str(error)) from None
@@ -157,50 +159,50 @@ class Server:
     # ------------------------------------------------------------------- identity
 
     def verify(self) -> dict[str, str]:
-        """Return what INFO says. Raises SourceError unless the data is current and the same as before."""
-        facts = parse_info(self.ask(0, "INFO"))
-        self._check(facts)
-        return facts
+        """Return the INFO fields. Raises SourceError if the data is stale or was replaced."""
+        fields = parse_info(self.ask(0, "INFO"))
+        self._check(fields)
+        return fields
 
     @property
     def is_replica(self) -> bool:
-        """Tell whether it copies another server."""
-        return _is_replica(self._facts)
+        """Whether the server was a replica at the last check."""
+        return _is_replica(self._last_info)
 
     def wait_for_master(self) -> None:
-        """Wait until a replica hears from its master: its link counts as up for a minute after a loss."""
+        """Wait until a replica hears from its master: a dead link is reported as up for a minute."""
         offset = self.verify().get("master_repl_offset")
         seconds = max(self.seconds, MASTER_SILENCE_SECONDS)
-        patient_until = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         while self.is_replica and self.verify().get("master_repl_offset") == offset:
-            if time.monotonic() > patient_until:
+            if time.monotonic() > deadline:
                 raise self._stale(f"has heard nothing from its master for {seconds:.0f} s")
             time.sleep(RETRY_SECONDS / 5)
 
-    def _check(self, facts: dict[str, str]) -> None:
+    def _check(self, fields: dict[str, str]) -> None:
         with self._lock:
-            before = self._facts or facts
-            if self._has_restarted(before, facts):
+            before = self._last_info or fields
+            if self._has_restarted(before, fields):
                 raise self._replaced("has restarted, or another server has its address")
-            if "sentinel" in (facts.get("redis_mode"), facts.get("server_mode")):
+            if "sentinel" in (fields.get("redis_mode"), fields.get("server_mode")):
                 raise SourceError(f"{self.name} is a Sentinel, which has no keys; import from its master")
-            if facts.get("loading") == "1" or facts.get("async_loading") == "1":
+            if fields.get("loading") == "1" or fields.get("async_loading") == "1":
                 raise SourceError(f"the source at {self.name} is still loading its data")
-            if _is_replica(facts):
-                if facts.get("master_link_status") != "up":
+            if _is_replica(fields):
+                if fields.get("master_link_status") != "up":
                     raise self._stale("has lost its master")
-                # A failover keeps the history as the second id. A master that restarts begins a new one.
+                # A failover keeps the old replication id as master_replid2; a restarted master does not.
                 if before.get("master_replid") not in (
-                    facts.get("master_replid"),
-                    facts.get("master_replid2"),
+                    fields.get("master_replid"),
+                    fields.get("master_replid2"),
                 ):
                     raise self._replaced("has loaded the data of a restarted or other master")
-            self._facts = facts
+            self._last_info = fields
 
-    def _has_restarted(self, before: dict[str, str], facts: dict[str, str]) -> bool:
-        if "run_id" in before or "uptime_in_seconds" not in facts:
-            return facts.get("run_id") != before.get("run_id")
-        uptime = int(facts["uptime_in_seconds"])
+    def _has_restarted(self, before: dict[str, str], fields: dict[str, str]) -> bool:
+        if "run_id" in before or "uptime_in_seconds" not in fields:
+            return fields.get("run_id") != before.get("run_id")
+        uptime = int(fields["uptime_in_seconds"])
         started = time.monotonic() - uptime
         if self._started is None:
             self._started = started
@@ -237,30 +239,30 @@ class Server:
             refusal = str(error).rstrip(".")
             raise SourceError(f"the source at {self.name} refuses the login: {refusal}. {remedy}") from None
         except CommandError as error:
-            if error.code in _PASSING or "max number of clients" in str(error):
+            if error.code in _TRANSIENT or "max number of clients" in str(error):
                 raise NoServer(f"{self.name} answers {error}") from None
             raise SourceError(f"the source at {self.name} refuses: {error}") from None
         return line
 
-    def _line(self, database: int) -> Line:
+    def _connection(self, database: int) -> Line:
         if self._is_closed:
             raise NoServer("the import is ending")
-        place = threading.get_ident(), database
-        if place not in self._lines:
-            self._lines[place] = self.connect(database)
-        return self._lines[place]
+        key = threading.get_ident(), database
+        if key not in self._connections:
+            self._connections[key] = self.connect(database)
+        return self._connections[key]
 
     def _drop(self, database: int) -> None:
-        if (line := self._lines.pop((threading.get_ident(), database), None)) is not None:
+        if (line := self._connections.pop((threading.get_ident(), database), None)) is not None:
             line.close()
 
     def close(self) -> None:
-        """Close all connections, which ends calls that other threads wait for."""
+        """Close all connections, which interrupts calls that are blocked in other threads."""
         self._is_closed = True
-        for line in list(self._lines.values()):
+        for line in list(self._connections.values()):
             line.interrupt()
             line.close()
 
 
-def _is_replica(facts: dict[str, str]) -> bool:
-    return facts.get("role") in ("slave", "replica")
+def _is_replica(fields: dict[str, str]) -> bool:
+    return fields.get("role") in ("slave", "replica")

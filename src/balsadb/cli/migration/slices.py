@@ -17,24 +17,24 @@ from balsadb.kv.store.pages import LIST, SET
 from balsadb.kv.types.streams import show_id
 
 SLICE: Final = 1_000
-"""Items of a slice, at most."""
+"""Maximum number of items in a slice."""
 SLICE_BYTES: Final = 1024 * 1024
-"""Bytes of a slice, unless it has a single item."""
+"""Maximum size of a slice, unless it has a single item."""
 TOO_LONG: Final = REPLY_TOO_LONG.text.decode()
 """The error for a reply that is too large to be sent or received."""
 _FIRST_SLICE: Final = 8
-"""Items that are asked for before anything is known about their size."""
+"""Items in the first request, when their size is still unknown."""
 
 Item: TypeAlias = tuple[bytes, ...]
-"""Of a string, a list or a set: the value or an element. Of a sorted set: score and member. Of a hash: field,
-value and the field's expiry time, or nothing for it. Of a stream: the id and the fields."""
+"""One item of a value: (value,) for a string, (element,) for a list or set, (score, member) for a sorted set,
+(field, value, expiry time or b"") for a hash, and (id, *fields) for a stream."""
 
 
 class Value(NamedTuple):
     """The value of a key. Its items can be iterated once."""
 
     kind: str
-    """As TYPE names it."""
+    """The reply of TYPE."""
     items: Iterable[Item]
     stream: Entries | None = None
     """The groups and counters of a stream."""
@@ -44,7 +44,7 @@ class Value(NamedTuple):
 
 
 def fetch(kind: str, ask: Ask, key: bytes) -> Value:
-    """Return a value whose items are read from a server as they are needed. Raises CommandError."""
+    """Return a value whose items are read lazily from a server. Raises CommandError."""
     if kind == "string":
         _check_string(ask("STRLEN", key))
         value = ask("GET", key)
@@ -61,11 +61,11 @@ def _check_string(size: int) -> None:
 
 
 _Reader: TypeAlias = Callable[[Ask, bytes, Any, int], tuple[list[Item], Any]]
-"""Reads about so many items from a position on, which is 0 at first. Returns the next one, or None."""
+"""Reads about `count` items from a cursor (initially 0); returns them and the next cursor, or None."""
 
 
 def _items(reader: _Reader, ask: Ask, key: bytes) -> Iterator[Item]:
-    """Yield all items. The size of those before tells how many to ask for."""
+    """Yield all items, sizing each request by the average item size of the previous one."""
     position: Any = 0
     count = min(SLICE, _FIRST_SLICE)
     while position is not None:
@@ -152,7 +152,7 @@ def read(kind: str, ask: Ask, key: bytes) -> Content:
 
 
 def of_content(content: Content) -> Value:
-    """Return a value that is in memory as a whole. Raises CommandError."""
+    """Convert a decoded value into a `Value`. Raises CommandError."""
     match content:
         case Elements():
             return Value("list" if content.kind == LIST else "set", zip(content.elements))
@@ -197,7 +197,7 @@ _COUNTERS: Final = {"list": "LLEN", "set": "SCARD", "zset": "ZCARD", "hash": "HL
 
 
 def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
-    """Tell whether a value is the same on two servers. Raises CommandError."""
+    """Return whether a key has the same value on two servers. Raises CommandError."""
     if here("TYPE", key).decode() != kind:
         return False
     value = fetch(kind, there, key)
@@ -213,7 +213,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         except CommandError as error:
             if str(error) != TOO_LONG:
                 raise
-            return False  # its items are longer
+            return False  # the target's items are larger, so they differ
         start += len(items)
     if value.stream is None:
         return True
@@ -221,7 +221,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
 
 
 def _has(kind: str, ask: Ask, key: bytes, items: list[Item], start: int) -> bool:
-    """Tell whether a collection has these items, which come after `start` others."""
+    """Return whether a collection contains `items`; in a list they must begin at index `start`."""
     firsts = [item[0] for item in items]
     match kind:
         case "list":

@@ -1,4 +1,4 @@
-"""The running Redis or Valkey that keys come from: one server, or the masters of a cluster."""
+"""The running Redis or Valkey to import from: a standalone server, or the masters of a cluster."""
 
 from __future__ import annotations
 
@@ -18,26 +18,29 @@ from balsadb.errors import CommandError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 
 _TLS_SECONDS: Final = 10.0
-"""How long to find out whether a port speaks TLS."""
+"""Timeout for probing whether a port uses TLS."""
 
 _Slots: TypeAlias = list[tuple[int, int, bytes]]
-"""Ranges of slots, in their order: the first, the last, and the id of their master."""
+"""Sorted hash slot ranges: (first slot, last slot, master id)."""
 
 
 class Source:
-    """Threads may share it. A cluster must keep its masters and their slots while it is read."""
+    """Routes commands to the source's servers. Thread-safe.
+
+    A cluster's masters and slot assignment must not change during the import.
+    """
 
     def __init__(self, login: Login, seconds: float) -> None:
-        """Raises SourceError."""
-        login, first, facts = _reach(login, seconds)
+        """Connect, and discover the shards of a cluster. Raises SourceError."""
+        login, first, info = _connect(login, seconds)
         self.name = first.name
         self.servers = [first]
         self._slots: _Slots = []
         self._owners: list[Server] = []
-        """By slot."""
-        if facts.get("cluster_enabled") == "1" or "cluster" in (
-            facts.get("redis_mode"),
-            facts.get("server_mode"),
+        """The master of each hash slot; empty for a standalone server."""
+        if info.get("cluster_enabled") == "1" or "cluster" in (
+            info.get("redis_mode"),
+            info.get("server_mode"),
         ):
             try:
                 self._slots, addresses = _read_slots(first, login.address[0])
@@ -52,17 +55,17 @@ class Source:
                 raise SourceError(f"the source is a cluster in which {missing:,} slots have no master")
 
     def server_of(self, key: bytes) -> Server:
-        """Return the server that has a key."""
+        """Return the server that owns a key."""
         return self._owners[key_slot(key)] if self._owners else self.servers[0]
 
     def asker(self, database: int, key: bytes) -> Ask:
-        """Return what runs commands on the server that has a key."""
+        """Return a function that runs commands on the server that owns a key."""
         return partial(self.server_of(key).ask, database)
 
     def ask_each(
         self, database: int, keys: Sequence[bytes], command: Callable[[bytes], Command]
     ) -> list[Any]:
-        """Return the replies to a command for each key; a refusal is a CommandError among them."""
+        """Run one command per key and return the replies; error replies are returned as CommandError."""
         if not self._owners:
             return self.servers[0].ask_all(database, [command(key) for key in keys])
         by_server: dict[Server, list[bytes]] = defaultdict(list)
@@ -79,16 +82,16 @@ class Source:
         for server in self.servers:
             for number, counts in server.databases().items():
                 before = total.get(number, Counts(0, 0))
-                total[number] = Counts(before.keys + counts.keys, before.lasting + counts.lasting)
+                total[number] = Counts(before.keys + counts.keys, before.persistent + counts.persistent)
         return total
 
     def scan(self, database: int) -> Iterator[list[bytes]]:
-        """Yield all keys, some at a time; one may come twice."""
+        """Yield all keys in batches; a key may appear twice."""
         for server in self.servers:
             yield from server.scan(database)
 
     def verify(self) -> None:
-        """Raise SourceError unless the data is current, and where it was when the import began."""
+        """Raise SourceError if the data is stale, was replaced, or has moved between shards."""
         for server in self.servers:
             server.verify()
             if self._owners and (server.is_replica or _read_slots(server, "")[0] != self._slots):
@@ -97,13 +100,13 @@ class Source:
                 raise SourceError(f"slots are moving from {server.name}; wait until the resharding is over")
 
     def close(self) -> None:
-        """Close all connections, which ends calls that other threads wait for."""
+        """Close all connections, which interrupts calls that are blocked in other threads."""
         for server in self.servers:
             server.close()
 
 
-def _reach(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]:
-    """Return the server at the given address, the login that works, and what INFO says."""
+def _connect(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]:
+    """Connect, with TLS if it turns out to be needed; return the login, server and INFO fields."""
     server = Server(login, seconds)
     try:
         return login, server, server.verify()
@@ -121,18 +124,18 @@ def _reach(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]
             f"the source at {server.name} speaks TLS; write rediss://, "
             "and give a private CA with --source-tls-ca"
         )
-    return _reach(login.with_tls(), seconds)  # `--tls-ca` alone serves both sides
+    return _connect(login.with_tls(), seconds)  # `--tls-ca` alone serves both sides
 
 
 def _read_slots(server: Server, own_host: str) -> tuple[_Slots, dict[bytes, Address]]:
-    """Return who has which slots, and the addresses of the masters by id."""
+    """Return the slot ranges, and the masters' addresses by node id."""
     try:
-        told = server.ask(0, "CLUSTER", "SLOTS")
+        reply = server.ask(0, "CLUSTER", "SLOTS")
     except CommandError as error:
         raise SourceError(f"the source is a cluster, and does not name its shards: {error}") from None
     slots: _Slots = []
     addresses: dict[bytes, Address] = {}
-    for low, high, (host, port, id, *_), *_replicas in sorted(told, key=lambda one: one[0]):
+    for low, high, (host, port, id, *_), *_replicas in sorted(reply, key=lambda one: one[0]):
         addresses[id] = host.decode() if host and host != b"?" else own_host, port
         slots.append((low, high, id))
     return slots, addresses

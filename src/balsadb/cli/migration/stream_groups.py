@@ -1,4 +1,4 @@
-"""The consumer groups and counters of a stream, read and written by commands."""
+"""Reads and rebuilds a stream's consumer groups and counters with plain commands."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
 from balsadb.kv.types.streams import make_id, next_id, show_id
 
 Ask: TypeAlias = Callable[..., Any]
-"""Runs the command that its arguments make, and returns the reply. Raises CommandError."""
+"""Runs a command, given as arguments, and returns the reply. Raises CommandError."""
 
 PENDING_SLICE: Final = 1_000
 """Pending entries that are read at a time."""
 
 
 def parse_id(text: bytes) -> bytes:
-    """Return an id that a server has shown."""
+    """Parse a stream id of the form `ms-seq`."""
     millis, _, number = text.partition(b"-")
     return make_id(int(millis), int(number))
 
 
 def after(text: bytes) -> bytes | None:
-    """Return the id after one, or None for the last. Before Redis 6.2 a range can't exclude its start."""
+    """Return the next id, or None after the maximum. Redis before 6.2 has no exclusive ranges."""
     id = next_id(parse_id(text))
     return None if id is None else show_id(id)
 
 
 def read(ask: Ask, key: bytes) -> Entries:
-    """Return all of a stream but its entries."""
-    facts = pairs(ask("XINFO", "STREAM", key))
-    last, deleted = parse_id(facts["last-generated-id"]), parse_id(facts.get("max-deleted-entry-id", b"0-0"))
-    stream = Entries([], last, deleted, facts.get("entries-added", facts["length"]))  # both since Redis 7.0
-    for told in map(pairs, ask("XINFO", "GROUPS", key)):
-        count = told.get("entries-read")
+    """Return a stream's counters and consumer groups, without its entries."""
+    info = pairs(ask("XINFO", "STREAM", key))
+    last, deleted = parse_id(info["last-generated-id"]), parse_id(info.get("max-deleted-entry-id", b"0-0"))
+    stream = Entries([], last, deleted, info.get("entries-added", info["length"]))  # both since Redis 7.0
+    for reply in map(pairs, ask("XINFO", "GROUPS", key)):
+        count = reply.get("entries-read")
         group = ReadingGroup(
-            told["name"], parse_id(told["last-delivered-id"]), -1 if count is None else count
+            reply["name"], parse_id(reply["last-delivered-id"]), -1 if count is None else count
         )
         _read_consumers(ask, key, group)
         stream.groups.append(group)
@@ -50,8 +50,8 @@ def read(ask: Ask, key: bytes) -> Entries:
 def _read_consumers(ask: Ask, key: bytes, group: ReadingGroup) -> None:
     now = now_ms(ask)
     consumers = {
-        told["name"]: Consumer(told["name"], now - told["idle"], -1, [])
-        for told in map(pairs, ask("XINFO", "CONSUMERS", key, group.name))
+        reply["name"]: Consumer(reply["name"], now - reply["idle"], -1, [])
+        for reply in map(pairs, ask("XINFO", "CONSUMERS", key, group.name))
     }
     start: bytes | None = b"-"
     while start is not None and (found := ask("XPENDING", key, group.name, start, "+", PENDING_SLICE)):
@@ -59,20 +59,20 @@ def _read_consumers(ask: Ask, key: bytes, group: ReadingGroup) -> None:
         for text, name, idle_ms, deliveries in found:
             id = parse_id(text)
             group.pending[id] = now - idle_ms if idle_ms >= 0 else 0, deliveries
-            # It may be new, or the nameless owner of what XNACK has released.
+            # The consumer may be new, or the unnamed owner of entries released by XNACK.
             consumers.setdefault(name, Consumer(name, now, -1, [])).pending.append(id)
         start = after(found[-1][0])
     group.consumers.extend(consumers.values())
 
 
 def now_ms(ask: Ask) -> int:
-    """Return the time of a server."""
+    """Return a server's Unix time in milliseconds."""
     seconds, micros = ask("TIME")
     return int(seconds) * 1000 + int(micros) // 1000
 
 
 def comparable(stream: Entries) -> object:
-    """Return what two copies of a stream must agree on besides their entries. Times are not among it."""
+    """Return the state, besides entries, that must match between copies. Timestamps are excluded."""
     return stream.last, {
         group.name: (
             group.delivered,
@@ -83,7 +83,7 @@ def comparable(stream: Entries) -> object:
 
 
 def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) -> Iterator[Command]:
-    """Yield the commands that build a stream. Each of `entries` is an id, as it is shown, and the fields."""
+    """Yield the commands that rebuild a stream. Each of `entries` is (id as text, *fields)."""
     yield "XGROUP", "CREATE", key, b"", 0, "MKSTREAM"  # the only command that makes an empty stream
     yield "XGROUP", "DESTROY", key, b""
     for group in stream.groups:
@@ -96,13 +96,13 @@ def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) 
     )
     steps = heapq.merge(additions, _claims(key, stream), key=itemgetter(0))
     is_empty = True
-    for id, of_id in groupby(steps, itemgetter(0)):
-        found = [command for _, command in of_id]
+    for id, same_id in groupby(steps, itemgetter(0)):
+        found = [command for _, command in same_id]
         if found[0][0] == "XADD":
             is_empty = False
             yield from found
             continue
-        # The entry is pending but trimmed or deleted. XCLAIM takes only entries that exist.
+        # The entry is pending but trimmed or deleted. XCLAIM needs it to exist, so add a placeholder.
         yield "XADD", key, show_id(id), b"", b""
         yield from found
         yield ("XTRIM", key, "MAXLEN", 0) if is_empty else ("XDEL", key, show_id(id))
@@ -111,7 +111,7 @@ def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) 
 
 
 def _claims(key: bytes, stream: Entries) -> Iterator[tuple[bytes, Command]]:
-    """Yield, in the order of their ids, the commands that give pending entries to their consumers."""
+    """Yield the XCLAIM commands that rebuild the pending entries lists, ordered by id."""
     owners = [
         (id, group, one.name) for group in stream.groups for one in group.consumers for id in one.pending
     ]

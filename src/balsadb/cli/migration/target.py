@@ -18,7 +18,7 @@ from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
-"""Bytes of a pipeline or a transaction, unless it has a single command. A longer payload goes in slices."""
+"""Maximum size of a pipeline, unless it has a single command. Larger payloads are written in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
 _PROBE_SECONDS: Final = 10.0
@@ -28,19 +28,19 @@ class Stored(NamedTuple):
     """A key with its value."""
 
     database: int
-    """That of the source."""
+    """The database number in the source."""
     key: bytes
     date_ms: int
-    """When it expires, in milliseconds since 1970; 0 for never."""
+    """The expiry time in Unix milliseconds; 0 for none."""
     payload: bytes
     """As DUMP returns it."""
 
 
 class Target:
-    """Threads may share it.
+    """A client for the target cluster. Thread-safe. Database numbers are those of the target.
 
-    An outage is waited out for `seconds` and then raises `NotApplied` or `OutcomeUnknown`. It is never taken
-    for a reply. Databases have their numbers in the cluster.
+    An outage is retried for `seconds` and then raises `NotApplied` or `OutcomeUnknown`; it is never returned
+    as an error reply.
     """
 
     def __init__(self, contact: Contact, seconds: float) -> None:
@@ -50,7 +50,7 @@ class Target:
         self._lock = threading.Lock()
 
     def check_login(self) -> None:
-        """Raise at once when the flags for TLS or the password do not fit; a Clerk would try on."""
+        """Fail fast on wrong TLS flags or a wrong password, where a Clerk would keep retrying."""
         failures: list[ClientError] = []
         for address in self._contact.addresses:
             try:
@@ -80,9 +80,9 @@ class Target:
             return self._clerks[database]
 
     def run(self, database: int, commands: Iterable[Command]) -> list[Any]:
-        """Return the replies to commands whose order does not matter; a refusal is a CommandError among them.
+        """Run commands in pipelines and return the replies; error replies are returned as CommandError.
 
-        In a pipeline a command that is retried may run after later ones.
+        The commands must not depend on their order: a retried command may run after later ones.
         """
         replies: list[Any] = []
         for batch in batches(commands, size_of, BATCH_BYTES, BATCH_COMMANDS):
@@ -102,7 +102,7 @@ class Target:
         large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
         restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
         replies = self.run(database, restores)
-        # RESTORE refuses too many elements, and below feature level 4 the payloads of current servers.
+        # RESTORE rejects huge collections, and below feature level 4 also recent RDB versions.
         large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
         for one in large:
             try:
@@ -145,11 +145,11 @@ class Target:
                 raise reply
 
     def close(self) -> None:
-        """Close all connections, which ends calls that other threads wait for."""
+        """Close all connections, which interrupts calls that are blocked in other threads."""
         for clerk in list(self._clerks.values()):
             clerk.close()
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Tell whether an error concerns one command only, so that others may succeed."""
+    """Return whether an error affects only one command, so that the import can continue."""
     return isinstance(error, CommandError) and not isinstance(error, AuthenticationError)

@@ -1,16 +1,16 @@
-"""The files of Redis and Valkey, without a server of theirs.
+"""Reads RDB and append-only files and writes RDB files, without a Redis or Valkey server.
 
 importing.py      `balsadb import FILE`
-parts.py          which files a name stands for: one, or those that a manifest lists
+parts.py          resolves a path to one file, or to the files of a manifest
 input.py          their bytes as a stream, decompressed
 rdb_reading.py    the keys and functions of an RDB file
 aof_reading.py    the commands of an append-only file
 scratch.py        a keyspace in a temporary directory, in which nothing expires
-replay.py         runs those commands there
-translations.py   the ones that BalsaDB lacks, or runs otherwise
+replay.py         replays an append-only file in that keyspace
+translations.py   logged commands that BalsaDB lacks or runs differently
 exporting.py      `balsadb export`
 destinations.py   what each version of Redis and Valkey loads
-rdb_writing.py    an RDB file that appears whole or not at all
+rdb_writing.py    writes an RDB file atomically
 """
 
 from balsadb.cli.migration.files.exporting import export

@@ -1,31 +1,31 @@
-"""The commands of an append-only file, as Redis would run them."""
+"""Parses an append-only file into the commands that Redis would run when loading it."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.cli.migration.files.input import CutError, Input
+from balsadb.cli.migration.files.input import Input, TruncatedError
 from balsadb.kv.rdb.reader import BadPayloadError
 
 _LINE_BYTES_MAX: Final = 1_024
 
 
 class UnfinishedError(Exception):
-    """A file ends within a command or a transaction, as after a crash. Redis loads what stands before."""
+    """The file is truncated inside a command or transaction. Redis loads everything before it."""
 
     def __init__(self, offset: int) -> None:
         self.offset = offset
-        """Where that begins."""
+        """The offset of the incomplete command or transaction."""
 
 
 def is_aof(source: Input) -> bool:
-    """Tell whether a command or an annotation comes next."""
+    """Return whether the input continues with a command or a timestamp annotation."""
     return source.peek(1) == b"*" or b"#TS:".startswith(source.peek(4) or b" ")
 
 
 def read_commands(source: Input) -> Iterator[list[bytes]]:
-    """Yield commands with their names in upper case; those of a transaction when it is known to be whole.
+    """Yield commands with upper-case names; a transaction's commands only once its EXEC is read.
 
     Raises DataError and UnfinishedError.
     """
@@ -48,7 +48,7 @@ def read_commands(source: Input) -> Iterator[list[bytes]]:
                 yield argv
             else:
                 queued.append(argv)
-    except CutError:
+    except TruncatedError:
         raise UnfinishedError(start) from None
     except BadPayloadError as error:
         raise source.damaged(error, ". `redis-check-aof --fix` removes all from here on") from None
@@ -68,7 +68,7 @@ def _read_command(source: Input) -> list[bytes]:
     return argv
 
 
-def _read_number(source: Input, mark: bytes) -> int:
-    if source.take(1) != mark or not (digits := source.line(_LINE_BYTES_MAX)).isdigit():
+def _read_number(source: Input, prefix: bytes) -> int:
+    if source.take(1) != prefix or not (digits := source.line(_LINE_BYTES_MAX)).isdigit():
         raise BadPayloadError("no command stands here")
     return int(digits)

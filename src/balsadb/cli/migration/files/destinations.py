@@ -1,4 +1,4 @@
-"""What each version of Redis and Valkey loads, and a value in that form."""
+"""Chooses the RDB encoding that a given version of Redis or Valkey can load."""
 
 from __future__ import annotations
 
@@ -17,32 +17,32 @@ _CHOOSE: Final = "Say which server is to load the file, as in --for redis-8.8 or
 
 
 class Encoded(NamedTuple):
-    """A value as it stands in a file."""
+    """A value in RDB encoding."""
 
     body: bytes
     """The type and the value."""
     version: int
-    """The oldest RDB version that has this form."""
+    """The oldest RDB version that supports this encoding."""
     loss: str = ""
-    """What the form lacks."""
+    """What the encoding loses, as a message; empty if nothing."""
 
 
 class Destination(NamedTuple):
-    """The server that is to load an export. By default: any from Redis 7.0 on, and older ones if possible."""
+    """The server that will load an export. The default suits Redis 7.0+, and older ones if possible."""
 
     name: str = ""
     version: int = dumping.VERSION
-    """The newest of the RDB versions that we write and it loads."""
+    """The newest RDB version that BalsaDB writes and this server loads."""
     is_tight: bool = False
-    """See `packed.DISPUTED_SIZES`."""
+    """Whether listpack back-lengths omit the leading 0 byte (see `packed.DISPUTED_SIZES`)."""
 
     @property
     def has_functions(self) -> bool:
-        """Tell whether it loads functions."""
+        """Whether the server supports functions."""
         return self.version >= dumping.VERSION
 
     def encode(self, key: str, content: Content) -> Encoded:
-        """Return a value in the oldest form that keeps it. Raises UsageError when that needs a choice."""
+        """Encode a value in the oldest format that preserves it. Raises UsageError if `--for` is needed."""
         version, loss = dumping.OLDEST_VERSION, ""
         if isinstance(content, Fields) and content.deadlines:
             if not self.name:
@@ -63,7 +63,7 @@ class Destination(NamedTuple):
 
 
 def parse_destination(text: str | None) -> Destination:
-    """Return what `--for` says. Raises UsageError."""
+    """Parse the value of `--for`. Raises UsageError."""
     if text is None:
         return Destination()
     match = _NAME.fullmatch(text.lower())

@@ -32,12 +32,12 @@ _LOADED_BY: Final = {
     dumping.VERSION_WITH_DEADLINES: "Redis 7.4 or later",
     VALKEY_VERSION: "Valkey 9 or later",
 }
-_GONE: Final = -2
+_NO_KEY: Final = -2
 """What PEXPIRETIME returns when there is no such key."""
 
 
 def export(path: str, contact: Contact, seconds: float, server: str | None = None) -> bool:
-    """Write the keys and functions of a cluster into a file for a server; tell whether it has everything."""
+    """Export a cluster's keys and functions to an RDB file; return whether nothing was lost."""
     destination = parse_destination(server)
     with closing(Target(contact, seconds)) as cluster:
         cluster.check_login()
@@ -81,7 +81,7 @@ class _Export:
                     task = progress.add_task(f"database {database}", total=total)
                     self._add_database(database, partial(progress.advance, task))
 
-    def _lose(self, what: str, reason: object) -> None:
+    def _record_loss(self, what: str, reason: object) -> None:
         self.lost += 1
         if self.lost <= SHOWN:
             self.losses.append(f"{what}: {reason}")
@@ -89,17 +89,17 @@ class _Export:
     def _add_functions(self) -> None:
         [reply] = self._cluster.run(0, [["FUNCTION", "DUMP"]])
         if isinstance(reply, CommandError):
-            self._lose("the functions", reply)
+            self._record_loss("the functions", reply)
         elif records := unseal(reply):
             if self._destination.has_functions:
                 self._writer.add_records(records, dumping.VERSION)
             else:
-                self._lose("the functions", f"{self._destination.name} has none")
+                self._record_loss("the functions", f"{self._destination.name} has none")
 
     def _add_database(self, database: int, advance: Callable[[int], object]) -> None:
         for keys in self._scan(database):
             sizes = self._cluster.run(database, [("MEMORY", "USAGE", key) for key in keys])
-            # For a user who may not ask, only the server bounds the replies.
+            # Without permission for MEMORY USAGE, only the server's limit bounds the reply size.
             sized = [
                 (key, size if isinstance(size, int) else 0) for key, size in zip(keys, sizes, strict=True)
             ]
@@ -110,7 +110,7 @@ class _Export:
             advance(len(keys))
 
     def _scan(self, database: int) -> Iterator[list[bytes]]:
-        """Yield each key once. SCAN returns them in order, and after a failover goes back but never ahead."""
+        """Yield each key once. SCAN is ordered, and after a failover it may repeat keys but skips none."""
         cursor: Any = 0
         last: bytes | None = None
         while True:
@@ -127,7 +127,7 @@ class _Export:
         for reply in (payload, date_ms):
             if isinstance(reply, CommandError) and (reply is date_ms or reply.code != "ERR"):
                 raise reply
-        if payload is None or date_ms == _GONE:
+        if payload is None or date_ms == _NO_KEY:
             return
         if isinstance(payload, bytes) and payload[0] in dumping.PLAIN_TYPES:
             encoded = Encoded(unseal(payload), dumping.OLDEST_VERSION)
@@ -136,14 +136,14 @@ class _Export:
             content = load_whole(payload) if isinstance(payload, bytes) else self._read_slices(database, key)
             if content is None:
                 return
-            encoded = self._destination.encode(_shown(database, key), content)
+            encoded = self._destination.encode(_display_name(database, key), content)
         if encoded.loss:
-            self._lose(_shown(database, key), encoded.loss)
+            self._record_loss(_display_name(database, key), encoded.loss)
         self._writer.add_key(database, key, date_ms, encoded.body, encoded.version)
         self.count += 1
 
     def _read_slices(self, database: int, key: bytes) -> Content | None:
-        """Return a large collection, or None when it has gone meanwhile."""
+        """Read a large collection in slices; None if it was deleted in the meantime."""
         ask = self._cluster.clerk(database).execute
         kind = ask("TYPE", key).decode()
         content = None if kind == "none" else slices.read(kind, ask, key)
@@ -159,6 +159,6 @@ def _reads(keys: Iterable[bytes]) -> Iterator[Command]:
         yield "PEXPIRETIME", key
 
 
-def _shown(database: int, key: bytes) -> str:
+def _display_name(database: int, key: bytes) -> str:
     name = key[:NAME_BYTES_SHOWN].decode(errors="backslashreplace")
     return f"{name} (database {database})" if database else name

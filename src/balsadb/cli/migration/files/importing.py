@@ -1,4 +1,4 @@
-"""`balsadb import FILE`: all files are read to their end before the first key is written."""
+"""`balsadb import FILE`. All files are read and validated before the first key is written."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from balsadb.cli.migration.failures import Failures
 from balsadb.cli.migration.files.aof_reading import UnfinishedError, is_aof, read_commands
 from balsadb.cli.migration.files.input import Input
 from balsadb.cli.migration.files.parts import Part, Parts, is_named_as_base, open_parts
-from balsadb.cli.migration.files.rdb_reading import Foreign, RdbFile, is_rdb
+from balsadb.cli.migration.files.rdb_reading import RdbFile, Unsupported, is_rdb
 from balsadb.cli.migration.files.replay import Replay
 from balsadb.cli.migration.files.scratch import open_scratch
 from balsadb.cli.migration.progress import show_progress
@@ -32,33 +32,33 @@ from balsadb.kv.rdb.reader import BadPayloadError
 if TYPE_CHECKING:
     from rich.progress import Progress
 
-_HARMLESS_END: Final = re.compile(rb"([0-9a-f]{40})?\s*")
-"""What may follow an RDB file: the mark that ends a diskless transfer to a replica, or a shell's newline."""
+_ALLOWED_TRAILER: Final = re.compile(rb"([0-9a-f]{40})?\s*")
+"""Allowed after an RDB file: the EOF marker of diskless replication, or trailing whitespace."""
 _END_BYTES: Final = 64
 
 
 class _Data(NamedTuple):
-    """What the files hold."""
+    """The contents of the input files."""
 
     counts: dict[int, int]
-    """Keys, by database."""
-    keys: Iterable[Stored | Foreign]
+    """The number of keys in each database."""
+    keys: Iterable[Stored | Unsupported]
     libraries: list[bytes]
 
 
 def import_file(
-    name: str, contact: Contact, seconds: float, goes_on: bool, selection: Selection = EVERYTHING
+    name: str, contact: Contact, seconds: float, resume: bool, selection: Selection = EVERYTHING
 ) -> bool:
-    """Write the keys and functions of a file into a cluster; tell whether everything came."""
+    """Import a file's keys and functions into a cluster; return whether everything was copied."""
     with closing(Target(contact, seconds)) as target:
         target.check_login()
         with open_parts(name) as parts:
             work = _Import(target, selection)
             try:
-                return work.run(parts, goes_on)
+                return work.run(parts, resume)
             except (Exception, KeyboardInterrupt) as error:
                 if not isinstance(error, UsageError):
-                    say(work.what_is_missing(), error=True)
+                    say(work.abort_message(), error=True)
                 raise
 
 
@@ -70,15 +70,15 @@ class _Import:
         self._notes: dict[str, None] = {}
         self._copied = self._expired = 0
         self._total: int | None = None
-        """Keys to copy; known from the first write on."""
+        """The number of keys to copy; None until writing starts."""
         self._skew_ms = 0
 
     @property
     def _now_ms(self) -> int:
         return time.time_ns() // 1_000_000 + self._skew_ms
 
-    def what_is_missing(self) -> str:
-        """Return a sentence for an import that has stopped early."""
+    def abort_message(self) -> str:
+        """Return the message for an aborted import."""
         if self._total is None:
             return "Nothing was imported. Remove the cause, then run the same command again."
         return (
@@ -86,14 +86,14 @@ class _Import:
             "functions come last. Run the same command with --continue."
         )
 
-    def run(self, parts: Parts, goes_on: bool) -> bool:
+    def run(self, parts: Parts, resume: bool) -> bool:
         self._skew_ms = _skew_ms(self._target)
         with ExitStack() as stack:
             progress = stack.enter_context(show_progress())
             data = self._read(parts, stack, progress)
             counts = {number: count for number, count in data.counts.items() if self._selection.takes(number)}
             numbers = [self._selection.target(database) for database in counts]
-            for number in () if goes_on else numbers:
+            for number in () if resume else numbers:
                 self._target.check_empty(number, "With --continue the keys of the file are written anyway")
             self._total = total = sum(counts.values())
             self._copy(data.keys, partial(progress.advance, progress.add_task("copied", total=total)))
@@ -134,7 +134,7 @@ class _Import:
             )
             self._failures.add_other(f"the writes since {first.name} was written", reason)
         if rdb is not None and not rdb.is_preamble and not parts.has_manifest and not is_aof(source):
-            if not _HARMLESS_END.fullmatch(end := source.peek(_END_BYTES)) or len(end) == _END_BYTES:
+            if not _ALLOWED_TRAILER.fullmatch(end := source.peek(_END_BYTES)) or len(end) == _END_BYTES:
                 what = f"the bytes of {first.name} from offset {source.offset} on"
                 self._failures.add_other(what, "they follow the end of the RDB file, and are no commands")
         elif rdb is None or not source.at_end or any(part.size for part in parts.files[1:]):
@@ -166,19 +166,19 @@ class _Import:
 
     # ----------------------------------------------------------------- writing
 
-    def _copy(self, keys: Iterable[Stored | Foreign], advance: Callable[[int], object]) -> None:
+    def _copy(self, keys: Iterable[Stored | Unsupported], advance: Callable[[int], object]) -> None:
         for database, of_database in groupby(keys, attrgetter("database")):
             if not self._selection.takes(database):
                 continue
             for batch in batches(of_database, _size, BATCH_BYTES, BATCH_COMMANDS):
                 now_ms = self._now_ms
-                living = [one for one in batch if not _has_expired(one, now_ms)]
-                failed = {one.key: one.reason for one in living if isinstance(one, Foreign)}
-                stored = [one for one in living if isinstance(one, Stored)]
+                unexpired = [one for one in batch if not _has_expired(one, now_ms)]
+                failed = {one.key: one.reason for one in unexpired if isinstance(one, Unsupported)}
+                stored = [one for one in unexpired if isinstance(one, Stored)]
                 failed |= self._target.write(self._selection.target(database), stored)
                 self._failures.add(database, failed)
-                self._copied += len(living) - len(failed)
-                self._expired += len(batch) - len(living)
+                self._copied += len(unexpired) - len(failed)
+                self._expired += len(batch) - len(unexpired)
                 advance(len(batch))
 
     def _load_functions(self, libraries: list[bytes]) -> None:
@@ -190,25 +190,25 @@ class _Import:
 
 
 def _skew_ms(target: Target) -> int:
-    """Return how far the cluster's clock is ahead of ours, which must not decide what has expired."""
+    """Return how far the cluster's clock is ahead of the local one; expiry follows the cluster's."""
     [reply] = target.run(0, [["TIME"]])
-    if isinstance(reply, CommandError):  # this user may not ask
+    if isinstance(reply, CommandError):  # no permission for TIME
         return 0
     return int(reply[0]) * 1000 + int(reply[1]) // 1000 - time.time_ns() // 1_000_000
 
 
-def _size(one: Stored | Foreign) -> int:
+def _size(one: Stored | Unsupported) -> int:
     return len(one.key) + (len(one.payload) if isinstance(one, Stored) else 0)
 
 
-def _has_expired(one: Stored | Foreign, now_ms: int) -> bool:
+def _has_expired(one: Stored | Unsupported, now_ms: int) -> bool:
     if 0 < one.date_ms < now_ms:
         return True
-    if isinstance(one, Foreign) or one.payload[0] not in EXPIRING_HASHES:
+    if isinstance(one, Unsupported) or one.payload[0] not in EXPIRING_HASHES:
         return False
     try:
         content = load_whole(one.payload)
     except BadPayloadError:
-        return False  # it is named when it is written
+        return False  # the write will report the error
     assert isinstance(content, Fields)
     return len(content.deadlines) == len(content.values) and max(content.deadlines.values()) < now_ms

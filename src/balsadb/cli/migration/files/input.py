@@ -1,4 +1,4 @@
-"""The bytes of a file from front to back, decompressed, with little of them in memory."""
+"""A streaming file reader with bounded memory that decompresses gzip and zstd."""
 
 from __future__ import annotations
 
@@ -22,31 +22,35 @@ CHUNK_BYTES: Final = 256 * 1024
 _GZIP: Final = b"\x1f\x8b"
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _ZSTD_SKIPPED: Final = b"\x2a\x4d\x18"
-"""Bytes 1 to 3 of a frame without data, which pzstd writes first."""
+"""Bytes 1 to 3 of the magic number of a skippable frame, which pzstd writes first."""
 _ZSTD_WINDOW: Final[dict[int, int]] = {zstd.DecompressionParameter.window_log_max: 31}
-"""What `zstd --long` may use."""
+"""Allows the largest window that `zstd --long` uses."""
 _STRING_BYTES_MAX: Final = 512 * 1024 * 1024
-"""Redis' own limit. A damaged length must not bring the rest of a large file into memory."""
+"""Redis' own limit. Keeps a corrupt length from loading the rest of a large file into memory."""
 
 
-class CutError(BadPayloadError):
-    """A file ends in the middle of something."""
+class TruncatedError(BadPayloadError):
+    """Unexpected end of file."""
 
 
 class Input(Reader):
-    """Raises CutError at the end, DataError when decompression fails, and StorageError when the disk does."""
+    """A buffered reader for one file.
+
+    Raises TruncatedError at the end of the file, DataError if decompression fails, and StorageError on
+    I/O errors.
+    """
 
     def __init__(self, name: str, file: IO[bytes], advance: Callable[[int], object] = int) -> None:
-        """Begin at the start of a file. `advance` is told how many more of its bytes were read."""
+        """Read from the start of `file`. `advance` is called with each increment of raw bytes read."""
         super().__init__(b"", UNLIMITED, UNLIMITED)
         self.name = name
         self._file = file
         self._advance = advance
-        self._told = 0
-        self._before = 0
-        """Bytes that have left the buffer."""
+        self._reported = 0
+        self._discarded = 0
+        """The number of bytes discarded from the buffer."""
         self._checksum = 0
-        """Of those."""
+        """The CRC-64 of the discarded bytes."""
         self._captured: list[bytes] | None = None
         self._captured_from = 0
         self._stream = _decompressed(file)
@@ -54,26 +58,26 @@ class Input(Reader):
     @property
     def offset(self) -> int:
         """How many bytes were read, counted after decompression."""
-        return self._before + self._at
+        return self._discarded + self._at
 
     @property
     def checksum(self) -> int:
-        """The CRC-64 of those bytes."""
+        """The CRC-64 of all bytes before `offset`."""
         return checksum(self._data[: self._at], self._checksum)
 
     @property
     def at_end(self) -> bool:
-        """Tell whether everything was read."""
+        """Whether the input is exhausted."""
         return not self.peek(1)
 
     def peek(self, size: int) -> bytes:
-        """Return the next few bytes, or fewer at the end, and stay before them."""
+        """Return up to `size` bytes without consuming them."""
         while self._at + size > len(self._data) and self._fill():
             pass
         return self._data[self._at : self._at + size]
 
     def take(self, size: int) -> bytes:
-        """Return the next bytes."""
+        """Consume and return exactly `size` bytes."""
         end = self._at + size
         if end <= len(self._data):
             found = self._data[self._at : end]
@@ -82,17 +86,17 @@ class Input(Reader):
         if size > _STRING_BYTES_MAX:
             raise BadPayloadError(f"a string is said to have {size:,} bytes")
         parts: list[bytes] = []
-        while size > (there := len(self._data) - self._at):
-            parts.append(self.take(there))
-            size -= there
+        while size > (available := len(self._data) - self._at):
+            parts.append(self.take(available))
+            size -= available
             self._need_more()
         return b"".join([*parts, self.take(size)])
 
     def skip(self, size: int) -> None:
-        """Pass bytes by."""
-        while size > (there := len(self._data) - self._at):
-            size -= there
-            self._at += there
+        """Skip `size` bytes without keeping them in memory."""
+        while size > (available := len(self._data) - self._at):
+            size -= available
+            self._at += available
             self._need_more()
         self._at += size
 
@@ -107,7 +111,7 @@ class Input(Reader):
         return found
 
     def capture(self) -> None:
-        """Keep what is read from here on, for `captured`."""
+        """Start recording the consumed bytes, for `captured`."""
         self._captured, self._captured_from = [], self._at
 
     def captured(self) -> bytes:
@@ -117,16 +121,16 @@ class Input(Reader):
         return b"".join([*parts, self._data[self._captured_from : self._at]])
 
     def damaged(self, problem: object, other_remedy: str = "") -> DataError:
-        """Return what to raise for a problem at the current offset."""
+        """Return the error for corruption at the current offset."""
         remedy = "Copy the file again, or have the server write it again"
         return DataError(self.name, self.offset, f"it is damaged: {problem}", remedy + other_remedy)
 
     def _need_more(self) -> None:
         if not self._fill():
-            raise CutError("it ends too early")
+            raise TruncatedError("it ends too early")
 
     def _fill(self) -> bool:
-        """Let what was read leave the buffer, and add to the rest; tell whether there was more."""
+        """Discard the consumed bytes and read another chunk; return False at the end of the file."""
         try:
             more = self._stream.read(CHUNK_BYTES)
         except (EOFError, zlib.error, gzip.BadGzipFile, zstd.ZstdError) as error:
@@ -139,11 +143,11 @@ class Input(Reader):
         if self._captured is not None:
             self._captured.append(self._data[self._captured_from : self._at])
             self._captured_from = 0
-        self._before += self._at
+        self._discarded += self._at
         self._data, self._at = self._data[self._at :] + more, 0
         position = self._file.tell()
-        self._advance(position - self._told)
-        self._told = position
+        self._advance(position - self._reported)
+        self._reported = position
         return True
 
 

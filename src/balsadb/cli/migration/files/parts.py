@@ -1,7 +1,7 @@
-"""Which files a name stands for.
+"""Resolves a path to the files to import.
 
-Since Redis 7.0 an append-only file is a directory with a base file, incremental files and a manifest that
-lists them. Any of these names stands for all, since one file alone lacks writes.
+Since Redis 7.0 the AOF is a directory with a base file, incremental files and a manifest that lists them. The
+path of any of these selects them all, because one file alone is incomplete.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Part(NamedTuple):
 
     @property
     def size(self) -> int:
-        """Its bytes."""
+        """The file size in bytes."""
         return os.fstat(self.file.fileno()).st_size
 
 
@@ -50,7 +50,7 @@ class Parts(NamedTuple):
 
 @contextmanager
 def open_parts(name: str) -> Iterator[Parts]:
-    """Open all files first, so that a server that rewrites them meanwhile takes none away."""
+    """Open all files up front, so that a concurrent AOF rewrite can't delete one before it is read."""
     with ExitStack() as stack:
         if name == STANDARD_INPUT:
             yield Parts([stack.enter_context(_spooled("standard input", sys.stdin.buffer))], False)
@@ -61,7 +61,7 @@ def open_parts(name: str) -> Iterator[Parts]:
 
 
 def is_named_as_base(name: str) -> bool:
-    """Tell whether a name is that of a base file."""
+    """Return whether a file name is that of an AOF base file."""
     match = _PART.fullmatch(name)
     return match is not None and match["kind"] == "base"
 
@@ -78,7 +78,7 @@ def _opened(path: Path) -> Iterator[Part]:
 
 @contextmanager
 def _spooled(name: str, pipe: IO[bytes]) -> Iterator[Part]:
-    """Copy a pipe to a file without a name, so that it is checked whole before anything is written."""
+    """Spool a pipe to a temporary file, so that it can be validated before anything is written."""
     with ExitStack() as stack:
         try:
             file = stack.enter_context(tempfile.TemporaryFile(buffering=0))

@@ -1,7 +1,7 @@
-"""The keys and functions of an RDB file.
+"""Reads the keys and functions of an RDB file.
 
-A value stands in a file as in the reply to DUMP, so it need not be decoded to be copied. Where it ends
-follows from its type.
+A value has the same encoding in the file as in a DUMP payload, so it is copied without decoding. Its type
+determines how to find its end.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _LAST_USE: Final = 107
 _EARLY_MODULE, _MODULE, _ARRAY = 6, 7, 28
 _HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
 _FIRST_WITH_CHECKSUM: Final = 5
-_FORMS: Final = {
+_LAYOUTS: Final = {
     **dict.fromkeys((0, 9, 10, 11, 12, 13, 16, 17, 20), "s"),
     **dict.fromkeys((1, 2, 14), "*s"),
     3: "*so",
@@ -35,18 +35,19 @@ _FORMS: Final = {
     5: "*sd",
     18: "*ls",
 }
-"""By type: (s)tring, (l)ength, (d) for 8 bytes, (o)ld double; * is a count of what follows."""
-_REDIS_FORMS: Final = {**_FORMS, 22: "*lss", 23: "s", 24: "d*lss", 25: "ds"}
-_VALKEY_FORMS: Final = {**_FORMS, VALKEY_HASH: "*ssd"}
+"""The layout of each type: (s)tring, (l)ength, (d) 8 bytes, (o)ld double; * is a repeat count for the
+rest."""
+_REDIS_LAYOUTS: Final = {**_LAYOUTS, 22: "*lss", 23: "s", 24: "d*lss", 25: "ds"}
+_VALKEY_LAYOUTS: Final = {**_LAYOUTS, VALKEY_HASH: "*ssd"}
 _STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}
-_RELEASED: Final = {22: b"\x18\x01" + bytes(7), 23: b"\x19" + bytes(8)}
-"""What makes the hashes of Redis 7.4's release candidates those of 7.4: another type, and the time from which
-the deadlines of fields count."""
+_RC_HASH_PREFIXES: Final = {22: b"\x18\x01" + bytes(7), 23: b"\x19" + bytes(8)}
+"""Converts the hash types of the Redis 7.4 release candidates to those of 7.4: the new type byte, and a base
+time of 0 for field expiry."""
 _SHARD: Final = "The file is one shard of a cluster. Import those of the others with --continue."
 
 
-class Foreign(NamedTuple):
-    """A key whose value BalsaDB can't hold."""
+class Unsupported(NamedTuple):
+    """A key whose value BalsaDB can't store."""
 
     database: int
     key: bytes
@@ -55,41 +56,41 @@ class Foreign(NamedTuple):
 
 
 def is_rdb(source: Input) -> bool:
-    """Tell whether an RDB file comes next, or the beginning of its header."""
+    """Return whether the input continues with an RDB header, possibly a truncated one."""
     head = source.peek(HEADER_BYTES)
     return bool(head) and any(magic.startswith(head[: len(magic)]) for magic in (b"REDIS", b"VALKEY"))
 
 
 class RdbFile:
-    """Read once, by `check` or by `read`, which fill in the attributes. Raises DataError and UsageError."""
+    """A single-use reader: `check` or `read` fills in the attributes. Raises DataError and UsageError."""
 
     def __init__(self, source: Input) -> None:
         self.counts: dict[int, int] = {}
-        """Keys, by database."""
+        """The number of keys in each database."""
         self.libraries: list[bytes] = []
         self.scripts: list[bytes] = []
         self.notes: dict[str, None] = {}
-        """Sentences about what is no key and no function, and is left out."""
+        """Messages about skipped data that is neither a key nor a function."""
         self.missing: dict[str, str] = {}
-        """Functions that can't come, and why."""
+        """Functions that can't be imported, with the reason."""
         self.is_preamble = False
-        """True when it says that it begins an append-only file."""
+        """True if the aux fields mark it as the RDB preamble of an AOF."""
         self.is_base = False
-        """True when it says that incremental files follow it."""
+        """True if the aux fields mark it as the base file of a multi-part AOF."""
         self._source = source
         self._version = _read_header(source)
-        self._forms = _VALKEY_FORMS if self._version == VALKEY_VERSION else _REDIS_FORMS
+        self._layouts = _VALKEY_LAYOUTS if self._version == VALKEY_VERSION else _REDIS_LAYOUTS
 
     def check(self) -> None:
-        """Read to the end, with no key or value in memory."""
+        """Validate the whole file without keeping keys or values in memory."""
         for _ in self._read(False):
             pass
 
-    def read(self) -> Iterator[Stored | Foreign]:
-        """Yield the keys. The checksum is compared behind the last one."""
+    def read(self) -> Iterator[Stored | Unsupported]:
+        """Yield the keys. The checksum is verified only after the last one."""
         return self._read(True)
 
-    def _read(self, is_wanted: bool) -> Iterator[Stored | Foreign]:
+    def _read(self, yields_keys: bool) -> Iterator[Stored | Unsupported]:
         source = self._source
         database = date_ms = 0
         try:
@@ -97,12 +98,12 @@ class RdbFile:
                 if code == DATABASE:
                     database = source.length()
                 elif code in (_SECONDS, MILLISECONDS):
-                    date_ms = _read_date(source, code)
+                    date_ms = _read_expiry(source, code)
                 elif code >= _SLOT_IMPORT or code == _LAST_USE:
-                    self._read_other(code)
+                    self._read_opcode(code)
                 else:
                     self.counts[database] = self.counts.get(database, 0) + 1
-                    if is_wanted:
+                    if yields_keys:
                         yield self._read_key(code, database, date_ms)
                     else:
                         source.skip_string()
@@ -115,7 +116,7 @@ class RdbFile:
         except BadPayloadError as error:
             raise source.damaged(error) from None
 
-    def _read_other(self, code: int) -> None:
+    def _read_opcode(self, code: int) -> None:
         source = self._source
         if code == _AUX:
             self._read_aux(source.string())
@@ -153,21 +154,23 @@ class RdbFile:
         elif name == b"slot-info":
             self.notes[_SHARD] = None
 
-    def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Foreign:
+    def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Unsupported:
         source = self._source
         key = source.string()
         if kind in (_MODULE, _ARRAY):
-            return Foreign(database, key, date_ms, self._skip_value(kind))
+            return Unsupported(database, key, date_ms, self._skip_value(kind))
         source.capture()
         self._skip_value(kind)
-        head = bytes([kind]) if self._version == VALKEY_VERSION else _RELEASED.get(kind, bytes([kind]))
+        head = (
+            bytes([kind]) if self._version == VALKEY_VERSION else _RC_HASH_PREFIXES.get(kind, bytes([kind]))
+        )
         return Stored(database, key, date_ms, seal(head + source.captured(), self._version))
 
     def _skip_value(self, kind: int) -> str:
-        """Pass a value by; return why BalsaDB can't hold it, or nothing."""
+        """Skip a value; return why BalsaDB can't store it, or "" if it can."""
         source = self._source
-        if kind in self._forms:
-            _skip(source, self._forms[kind])
+        if kind in self._layouts:
+            _skip(source, self._layouts[kind])
         elif kind in _STREAMS:
             _skip_stream(source, _STREAMS[kind])
         elif kind == _MODULE:
@@ -199,15 +202,15 @@ def _read_header(source: Input) -> int:
     return version
 
 
-def _read_date(source: Input, code: int) -> int:
+def _read_expiry(source: Input, code: int) -> int:
     if code == _SECONDS:
         return max(1, source.number(4) * 1000)
     date_ms = int.from_bytes(source.take(8), "little", signed=True)
     return 0 if date_ms == -1 else max(1, date_ms)
 
 
-def _skip(source: Input, form: str) -> None:
-    before, star, repeated = form.partition("*")
+def _skip(source: Input, layout: str) -> None:
+    before, star, repeated = layout.partition("*")
     for part in before:
         _PARTS[part](source)
     for _ in range(source.length() if star else 0):
@@ -236,14 +239,14 @@ def _skip_stream(source: Input, version: int) -> None:
         for _ in range(source.length()):
             _skip(source, "sd*dd" if version < 3 else "sdd*dd")  # a consumer
         if version > 4:
-            _skip(source, "*dd")  # what XNACK has released
+            _skip(source, "*dd")  # entries released by XNACK
     if version > 3:
         skip_producers(source)
 
 
 def _skip_array(source: Input) -> None:
     count = source.length()
-    _skip(source, "*l")  # where ARINSERT goes on, if anywhere
+    _skip(source, "*l")  # the optional ARINSERT cursor
     for _ in range(count):
         source.length()  # the index
         _skip(source, "d" if source.length() in (1, 2) else "s")  # an integer or a double, or a string

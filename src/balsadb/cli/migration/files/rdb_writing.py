@@ -1,6 +1,7 @@
-"""An RDB file that appears whole or not at all, and that only its owner can read.
+"""Writes an RDB file atomically, readable only by its owner.
 
-It grows under another name, and gets its header last. So no server loads what a killed export leaves behind.
+The file is written under a temporary name and gets its header last, so no server can load the partial file
+that a killed export leaves.
 """
 
 from __future__ import annotations
@@ -23,17 +24,17 @@ UNFINISHED: Final = ".unfinished"
 
 
 class Writer:
-    """Adds to a file."""
+    """Appends records to an RDB file."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self.version = OLDEST_VERSION
-        """The oldest RDB version that has all that was added."""
+        """The oldest RDB version that supports everything added so far."""
         self._file = file
         self._database = -1
         file.write(bytes(HEADER_BYTES))
 
     def add_records(self, records: bytes, version: int) -> None:
-        """Add what is encoded already."""
+        """Append records that are already encoded."""
         self.version = max(self.version, version)
         self._file.write(records)
 
@@ -47,7 +48,7 @@ class Writer:
         self.add_records(body[:1] + write_string(key) + body[1:], version)
 
     def finish(self) -> None:
-        """Write the end, the checksum and the header, durably."""
+        """Write the EOF opcode, the checksum and the header, and fsync."""
         file, version = self._file, self.version
         header = b"VALKEY%03d" % version if version == VALKEY_VERSION else b"REDIS%04d" % version
         file.write(bytes([END]))
@@ -64,7 +65,7 @@ class Writer:
 
 @contextmanager
 def new_file(path: str) -> Iterator[Writer]:
-    """Make a file of what is added inside, unless that raises."""
+    """Yield a writer; rename the file into place on success, and delete it on an exception."""
     _refuse_existing(path)
     unfinished = path + UNFINISHED
     _remove_abandoned(unfinished)

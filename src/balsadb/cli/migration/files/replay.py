@@ -1,8 +1,8 @@
-"""Runs the commands of an append-only file in a scratch keyspace, so that only their result is imported.
+"""Replays an append-only file in a scratch keyspace, so that only the final state is imported.
 
-The keys of a command that can't run there get a *marker* as their value, which holds the reason. It is
-renamed, flushed and overwritten as any value is, and spreads to the keys that commands compute from it. So
-at the end exactly those keys have one whose value is unknown.
+If a command can't be run, its keys are set to a *marker* value that holds the reason. A marker is renamed,
+flushed and overwritten like any value, and propagates to keys computed from it. So at the end exactly the
+keys with an unknown value hold a marker.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from hashlib import sha1
 from typing import Final
 
 from balsadb.cli.migration.failures import Failures
-from balsadb.cli.migration.files.rdb_reading import Foreign, RdbFile
+from balsadb.cli.migration.files.rdb_reading import RdbFile, Unsupported
 from balsadb.cli.migration.files.scratch import Scratch
 from balsadb.cli.migration.files.translations import TRANSLATIONS
 from balsadb.cli.migration.target import KEY_TOO_LONG, Stored
@@ -30,39 +30,39 @@ from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.streams import FIRST, LAST, Stream
 
-_BLIND: Final = frozenset(
+_VALUE_AGNOSTIC: Final = frozenset(
     b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "
     b"EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST".split()
 )
-"""Commands that do not look into the values of their keys."""
+"""Commands that never inspect the values of their keys, and so work on markers."""
 _ON_ONE_KEY: Final = frozenset(
     b"ARDEL ARDELRANGE ARINSERT ARMSET ARRING ARSEEK ARSET VADD VREM VSETATTR".split()
 )
-"""Commands for types that BalsaDB lacks, of which it is known that they change their first key only."""
+"""Commands on unsupported types that are known to change only their first key."""
 _SCRIPTS: Final = (b"EVAL", b"EVALSHA", b"FCALL")
 _NAME_BYTES_SHOWN: Final = 40
 
 
 class Replay:
-    """What can't be attributed to a key goes to `failures`."""
+    """Replays commands. Errors that can't be attributed to a key go to `failures`."""
 
     def __init__(self, scratch: Scratch, failures: Failures) -> None:
         self._scratch = scratch
         self._failures = failures
-        self._slots: dict[int, int] = {}
-        """By the number of a database in the file, which may be above 15: that in the scratch keyspace."""
+        self._scratch_dbs: dict[int, int] = {}
+        """Maps the file's database numbers, which may exceed 15, to those of the scratch keyspace."""
         self._database = 0
         self._scripts: dict[bytes, bytes] = {}
         self._secret = os.urandom(16)
-        """Tells markers from streams."""
+        """A marker is stored as a stream; this random field distinguishes it from real streams."""
         self._has_markers = False
         self._reported: set[str] = set()
 
     def load(self, rdb: RdbFile) -> None:
-        """Take the keys, functions and scripts of an RDB file."""
+        """Load the keys, functions and scripts of an RDB file."""
         for one in rdb.read():
             self._select(one.database)
-            if isinstance(one, Foreign):
+            if isinstance(one, Unsupported):
                 self._mark(one.key, one.reason, one.date_ms)
             else:
                 self._restore(one.key, one.payload, one.date_ms)
@@ -73,16 +73,16 @@ class Replay:
             self.run([b"SCRIPT", b"LOAD", code])
 
     def begin_commands(self) -> None:
-        """Be as a new connection is."""
+        """Select database 0, as Redis does at the start of each file."""
         self._database = 0
-        self._scratch.space.select(self._slots.get(0, 0))
+        self._scratch.space.select(self._scratch_dbs.get(0, 0))
 
     def run(self, argv: list[bytes]) -> None:
         """Run a command whose name is in upper case."""
-        if argv[0] != b"SELECT" and self._database not in self._slots:
+        if argv[0] != b"SELECT" and self._database not in self._scratch_dbs:
             self._select(self._database)
         try:
-            if reason := self._inherited(argv):
+            if reason := self._inherited_reason(argv):
                 self._fail(argv, reason)
             else:
                 self._run(argv)
@@ -93,14 +93,14 @@ class Replay:
         self._scratch.step()
 
     def counts(self) -> dict[int, int]:
-        """Return how many keys the databases have that have any."""
+        """Return the key count of each non-empty database."""
         found: dict[int, int] = {}
-        for database in sorted(self._slots):
+        for database in sorted(self._scratch_dbs):
             self._select(database)
             found[database] = len(self._scratch.space)
         return {database: count for database, count in found.items() if count}
 
-    def keys(self, database: int) -> Iterator[Stored | Foreign]:
+    def keys(self, database: int) -> Iterator[Stored | Unsupported]:
         """Yield the keys of a database."""
         self._select(database)
         for key, content, date_ms in self._scratch.items():
@@ -109,13 +109,13 @@ class Replay:
                 and content.entries
                 and (reason := self._reason(content.entries[0][1]))
             ):
-                yield Foreign(database, key, date_ms, reason)
+                yield Unsupported(database, key, date_ms, reason)
             else:
                 yield Stored(database, key, date_ms, dump(content))
 
     @property
     def libraries(self) -> list[bytes]:
-        """The code of the libraries of functions."""
+        """The source code of the function libraries."""
         return [kept.source for kept in self._scratch.space.libraries.kept]
 
     # ----------------------------------------------------------------- commands
@@ -123,30 +123,30 @@ class Replay:
     def _run(self, argv: list[bytes]) -> None:
         scratch, name = self._scratch, argv[0]
         if name.startswith(b"X"):
-            scratch.tell_time()
+            scratch.use_real_time()
         if name in TRANSLATIONS:
             TRANSLATIONS[name](scratch, argv)
         elif name == b"SELECT":
             self._select(int(argv[1]))
         elif name in (b"SWAPDB", b"MOVE", b"COPY"):
-            scratch.run(self._with_slots(argv))
+            scratch.run(self._with_scratch_dbs(argv))
         elif name in (b"RESTORE", b"RESTORE-ASKING"):
             self._restore(argv[1], argv[3], 0)
             if int(argv[2]):
-                is_date = b"ABSTTL" in map(bytes.upper, argv[4:])
-                scratch.run([b"PEXPIREAT" if is_date else b"PEXPIRE", argv[1], argv[2]])
+                is_absolute = b"ABSTTL" in map(bytes.upper, argv[4:])
+                scratch.run([b"PEXPIREAT" if is_absolute else b"PEXPIRE", argv[1], argv[2]])
         elif name == b"SCRIPT":
             if argv[1].upper() == b"LOAD":
-                self._remember(argv[2])
+                self._cache_script(argv[2])
         elif name == b"EVALSHA" and argv[1].lower() in self._scripts:
             scratch.run([b"EVAL", self._scripts[argv[1].lower()], *argv[2:]])
         else:
             if name == b"EVAL":
-                self._remember(argv[1])
+                self._cache_script(argv[1])
             scratch.run(argv)
 
-    def _remember(self, script: bytes) -> None:
-        """Keep a script; the keyspace has room for fewer than Redis."""
+    def _cache_script(self, script: bytes) -> None:
+        """Cache a script for EVALSHA; the keyspace's script cache is smaller than Redis'."""
         self._scripts[sha1(script, usedforsecurity=False).hexdigest().encode()] = script
 
     def _restore(self, key: bytes, payload: bytes, date_ms: int) -> None:
@@ -158,36 +158,36 @@ class Replay:
             self._mark(key, _text(refused), date_ms)
 
     def _select(self, database: int) -> None:
-        self._scratch.space.select(self._slot(database))
+        self._scratch.space.select(self._scratch_db(database))
         self._database = database
 
-    def _slot(self, database: int) -> int:
-        if database not in self._slots:
-            free = set(range(DATABASES)) - set(self._slots.values())
+    def _scratch_db(self, database: int) -> int:
+        if database not in self._scratch_dbs:
+            free = set(range(DATABASES)) - set(self._scratch_dbs.values())
             if not free:
                 raise UsageError(
                     f"the append-only file uses more than {DATABASES} databases. Have the server SAVE, and "
                     "import one database of its dump.rdb at a time with --from-db N --to-db N"
                 )
-            self._slots[database] = database if database in free else max(free)
-        return self._slots[database]
+            self._scratch_dbs[database] = database if database in free else max(free)
+        return self._scratch_dbs[database]
 
-    def _with_slots(self, argv: list[bytes]) -> list[bytes]:
+    def _with_scratch_dbs(self, argv: list[bytes]) -> list[bytes]:
         places = {b"SWAPDB": [1, 2], b"MOVE": [2]}.get(argv[0])
         if places is None:
             places = [at + 1 for at in range(3, len(argv)) if argv[at].upper() == b"DB"]
-        return [b"%d" % self._slot(int(word)) if at in places else word for at, word in enumerate(argv)]
+        return [b"%d" % self._scratch_db(int(word)) if at in places else word for at, word in enumerate(argv)]
 
     # ------------------------------------------------------------------ markers
 
     def _fail(self, argv: list[bytes], reason: str) -> None:
-        """Mark the keys that a command has changed, and report it where they may be others, too."""
+        """Mark the keys that a failed command writes, and report it if other keys may be affected."""
         keys = _keys(argv, without=b"RO")
         for key in keys:
             self._mark(key, reason, 0)
         is_known = argv[0] in TRANSLATIONS or argv[0] in _ON_ONE_KEY or lookup(argv[0]) is not None
-        is_vague = not keys or not is_known or argv[0] in (*_SCRIPTS, b"MSETEX", b"MOVE", b"COPY")
-        if is_vague and _name(argv) not in self._reported:
+        may_affect_others = not keys or not is_known or argv[0] in (*_SCRIPTS, b"MSETEX", b"MOVE", b"COPY")
+        if may_affect_others and _name(argv) not in self._reported:
             self._reported.add(_name(argv))
             self._failures.add_other(f"what {_name(argv)} has changed", reason)
 
@@ -199,9 +199,9 @@ class Replay:
         self._scratch.put(key, marker, date_ms)
         self._has_markers = True
 
-    def _inherited(self, argv: list[bytes]) -> str:
-        """Return the reason in a marker that a command would look into, or nothing."""
-        if not self._has_markers or argv[0] in _BLIND:
+    def _inherited_reason(self, argv: list[bytes]) -> str:
+        """Return the reason of a marker that the command would read, or "" if there is none."""
+        if not self._has_markers or argv[0] in _VALUE_AGNOSTIC:
             return ""
         space = self._scratch.space
         for key in _keys(argv, without=b"OW"):
@@ -217,7 +217,7 @@ class Replay:
 
 
 def _keys(argv: list[bytes], without: bytes) -> list[bytes]:
-    """Return the keys of a command, but those that it only reads (RO) or only overwrites (OW)."""
+    """Return a command's keys, except those with the key spec flag `without` (RO or OW)."""
     command = lookup(argv[0])
     if command is None:
         return argv[2:3] if argv[0] == b"MSETEX" else argv[1:2]

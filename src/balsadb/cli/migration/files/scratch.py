@@ -1,9 +1,8 @@
 """A keyspace in a temporary directory, in which nothing expires.
 
-Redis expires nothing while it loads an append-only file: a later command may extend a deadline that has long
-passed. So log time stands at 1 here, and dates lie `AHEAD_MS` after it. A deadline that a command has set
-relative to log time is then told from a date by its size, and counts from the moment of the import, as it
-would in Redis.
+Redis expires nothing while it loads an AOF, because a later command may extend a TTL that has long passed. So
+log time is fixed at 1 here, and absolute expiry times are offset by `AHEAD_MS`. Relative expiry times are
+then recognizable by being small, and count from the time of the import, as they would in Redis.
 """
 
 from __future__ import annotations
@@ -41,23 +40,23 @@ from balsadb.kv.types.streams import Stream
 from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45
-"""Some 1,100 years, and half of what the deadline of a field may be."""
+"""About 1,100 years: half the maximum expiry time of a hash field."""
 CHECKPOINT_KEYS: Final = 8_192
 CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 4 * 1024 * 1024
-"""For records, and as much for RocksDB's blocks."""
+"""The size of the record cache, and also of RocksDB's block cache."""
 _PREFIX: Final = "balsadb-import-"
 _SLICE_KEYS: Final = 256
 _NO_BUDGET: Final = -(2**60)
-"""What counts as spent before each command: the budget of a log entry protects nodes, and none is here."""
+"""The initial `spent` of each command. It disables the per-entry work budget, which only nodes need."""
 
 
 @contextmanager
 def open_scratch(now_ms: int) -> Iterator[Scratch]:
-    """Make one, and remove it afterwards. Also removes those of imports that were killed."""
+    """Create a scratch keyspace, and delete it on exit. Also deletes those left by killed imports."""
     _remove_abandoned()
     with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory, _locked(Path(directory)):
-        with _on_disk(directory):
+        with _storage_errors(directory):
             state = StateStore(f"{directory}/state", block_cache_bytes=CACHE_BYTES)
         try:
             yield Scratch(state, now_ms)
@@ -77,7 +76,7 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _remove_abandoned() -> None:
-    # Only a directory whose maker has had the lock has a state in it.
+    # `state` is created under the lock, so this never matches a directory that is not locked yet.
     for state in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*/state"):
         with suppress(OSError), _locked(state.parent):
             if state.parent.stat().st_uid == os.geteuid():
@@ -85,7 +84,7 @@ def _remove_abandoned() -> None:
 
 
 @contextmanager
-def _on_disk(directory: str) -> Iterator[None]:
+def _storage_errors(directory: str) -> Iterator[None]:
     try:
         yield
     except LocalFault as error:
@@ -97,7 +96,7 @@ def _on_disk(directory: str) -> Iterator[None]:
 
 
 class Scratch:
-    """Its methods work on the database that `space` has selected."""
+    """The scratch keyspace. Its methods work on the database selected in `space`."""
 
     def __init__(self, state: StateStore, now_ms: int) -> None:
         self._state = state
@@ -110,7 +109,7 @@ class Scratch:
         self.step()
 
     def step(self) -> None:
-        """End a command, and write the changes to the disk when they are many."""
+        """Finish a command, and write a checkpoint if enough changes have accumulated."""
         space, records = self.space, self._store
         space.index += 1
         space.spent = _NO_BUDGET
@@ -121,14 +120,14 @@ class Scratch:
         while records.cache.trim():
             pass
 
-    def tell_time(self) -> None:
-        """Let the rest of this step see the true time. For streams, which note it and expire nothing."""
+    def use_real_time(self) -> None:
+        """Use the real time until the next `step`. For stream commands, which store timestamps."""
         self.space.pass_time(self._now_ms + AHEAD_MS, False)
 
     def _write_checkpoint(self) -> None:
         records, index = self._store, self.space.index
         checkpoint = records.freeze(StateMetadata(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
-        with _on_disk(self._state.path):
+        with _storage_errors(self._state.path):
             while records.key_count.count(checkpoint):
                 pass
             batch = self._state.batch()
@@ -145,27 +144,27 @@ class Scratch:
         return reply
 
     def put(self, key: bytes, content: Content, date_ms: int) -> None:
-        """Set a key that expires at a date, or never with 0. Raises CommandFailed."""
+        """Set a key with an absolute expiry time, or 0 for none. Raises CommandFailed."""
         store(self.space, key, content, min(date_ms + AHEAD_MS, INTEGER_MAX) if date_ms else 0)
 
     def items(self) -> Iterator[tuple[bytes, Content, int]]:
-        """Yield each key with its value and the date at which it expires."""
+        """Yield each key with its value and absolute expiry time."""
         start: bytes | None = b""
         while start is not None:
             keys, start, _ = self.space.slice(start, _SLICE_KEYS)
             for key in keys:
                 record = self.space.get(key)
                 assert record is not None
-                yield key, self._content(record[VALUE]), self._date(deadline_of(record))
+                yield key, self._content(record[VALUE]), self._unix_expiry(deadline_of(record))
                 self.step()
 
-    def _date(self, deadline: int) -> int:
+    def _unix_expiry(self, deadline: int) -> int:
         if not deadline:
             return 0
         return max(1, deadline - AHEAD_MS) if deadline > AHEAD_MS * 0.99 else self._now_ms + deadline
 
     def _content(self, value: Value) -> Content:
-        """Return a value, however large; DUMP has limits."""
+        """Decode a value directly, because DUMP has size limits."""
         if isinstance(value, bytes):
             return value
         assert isinstance(value, Collection)
@@ -179,11 +178,11 @@ class Scratch:
             expiring = {field: found for field, found in values.items() if isinstance(found, list)}
             values.update({field: field_value(found) for field, found in expiring.items()})
             return Fields(
-                values, {field: self._date(field_deadline(found)) for field, found in expiring.items()}
+                values, {field: self._unix_expiry(field_deadline(found)) for field, found in expiring.items()}
             )
         return stream_content(self.space, Stream(self.space, value), all_items)
 
 
 def all_items(tree: Tree) -> list[tuple[Any, Any]]:
-    """Return the keys and values of a tree; None stands for those that it does not have."""
+    """Return a tree's (key, value) pairs; None where the tree stores no keys or no values."""
     return [item for keys, values in tree.chunks(0, len(tree)) for item in zip_longest(keys, values)]

@@ -1,7 +1,7 @@
-"""Commands in append-only files that BalsaDB lacks, or runs otherwise than a Redis that loads the file.
+"""Translates AOF commands that BalsaDB lacks, or runs differently from a Redis that loads the file.
 
-A server logs a command only when it has changed something, so conditions such as NX and IFEQ were met.
-Each function raises CommandFailed, IndexError or ValueError when it can't do its command.
+Redis logs a command only if it changed something, so conditions such as NX and IFEQ are known to have held.
+Each function raises CommandFailed, IndexError or ValueError if it can't run its command.
 """
 
 from __future__ import annotations
@@ -17,34 +17,41 @@ from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.streams import Group, Stream
 
 _KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
-"""What becomes of pending entries when their entry is deleted, since Redis 8.2."""
-_EXPIRING: Final = {b"EX": b"HEXPIRE", b"PX": b"HPEXPIRE", b"EXAT": b"HEXPIREAT", b"PXAT": b"HPEXPIREAT"}
+"""What happens to pending entries when their stream entry is deleted (Redis 8.2+)."""
+_EXPIRE_COMMANDS: Final = {
+    b"EX": b"HEXPIRE",
+    b"PX": b"HPEXPIRE",
+    b"EXAT": b"HEXPIREAT",
+    b"PXAT": b"HPEXPIREAT",
+}
 
 
-def _options(words: list[bytes], sizes: dict[bytes, int]) -> dict[bytes, list[bytes]]:
-    """Return options with their arguments. A negative size -n stands for a count of groups of n words."""
+def _options(args: list[bytes], sizes: dict[bytes, int]) -> dict[bytes, list[bytes]]:
+    """Parse options. `sizes` has their argument counts; -n means a count, then that many groups of n."""
     found: dict[bytes, list[bytes]] = {}
     at = 0
-    while at < len(words):
-        name = words[at].upper()
+    while at < len(args):
+        name = args[at].upper()
         if name not in sizes:
             raise ValueError(name)
         start, size = (
-            (at + 1, sizes[name]) if sizes[name] >= 0 else (at + 2, -sizes[name] * int(words[at + 1]))
+            (at + 1, sizes[name]) if sizes[name] >= 0 else (at + 2, -sizes[name] * int(args[at + 1]))
         )
         at = start + size
-        if size < 0 or at > len(words):
+        if size < 0 or at > len(args):
             raise ValueError(name)
-        found[name] = words[start:at]
+        found[name] = args[start:at]
     return found
 
 
 def _expiry(options: dict[bytes, list[bytes]]) -> list[bytes]:
-    return [word for name in (*_EXPIRING, b"KEEPTTL") if name in options for word in (name, *options[name])]
+    return [
+        arg for name in (*_EXPIRE_COMMANDS, b"KEEPTTL") if name in options for arg in (name, *options[name])
+    ]
 
 
-_WRITING: Final = {
-    **dict.fromkeys((*_EXPIRING, b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"), 1),
+_WRITE_OPTIONS: Final = {
+    **dict.fromkeys((*_EXPIRE_COMMANDS, b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"), 1),
     **dict.fromkeys((b"NX", b"XX", b"FNX", b"FXX", b"GET", b"KEEPTTL"), 0),
 }
 
@@ -52,13 +59,13 @@ _WRITING: Final = {
 
 
 def _set(scratch: Scratch, argv: list[bytes]) -> None:
-    options = _options(argv[3:], _WRITING)
+    options = _options(argv[3:], _WRITE_OPTIONS)
     conditions = [name for name in (b"NX", b"XX") if name in options]
     scratch.run([*argv[:3], *conditions, *_expiry(options)])
 
 
 def _msetex(scratch: Scratch, argv: list[bytes]) -> None:
-    expiry = _expiry(_options(argv[2 + 2 * int(argv[1]) :], _WRITING))
+    expiry = _expiry(_options(argv[2 + 2 * int(argv[1]) :], _WRITE_OPTIONS))
     for at in range(2, 2 + 2 * int(argv[1]), 2):
         scratch.run([b"SET", argv[at], argv[at + 1], *expiry])
 
@@ -71,7 +78,7 @@ def _fields(fields: list[bytes]) -> list[bytes]:
 
 
 def _hsetex(scratch: Scratch, argv: list[bytes]) -> None:
-    key, options = argv[1], _options(argv[2:], {**_WRITING, b"FIELDS": -2})
+    key, options = argv[1], _options(argv[2:], {**_WRITE_OPTIONS, b"FIELDS": -2})
     pairs = options.get(b"FIELDS", [])
     fields = pairs[::2]
     kept = scratch.run([b"HPEXPIRETIME", key, *_fields(fields)]) if b"KEEPTTL" in options else []
@@ -79,12 +86,12 @@ def _hsetex(scratch: Scratch, argv: list[bytes]) -> None:
     for field, date_ms in zip(fields, kept, strict=False):
         if date_ms >= 0:
             scratch.run([b"HPEXPIREAT", key, b"%d" % date_ms, *_fields([field])])
-    for name in _EXPIRING.keys() & options:
-        scratch.run([_EXPIRING[name], key, *options[name], *_fields(fields)])
+    for name in _EXPIRE_COMMANDS.keys() & options:
+        scratch.run([_EXPIRE_COMMANDS[name], key, *options[name], *_fields(fields)])
 
 
 def _hpexpireat(scratch: Scratch, argv: list[bytes]) -> None:
-    """Since Redis 8.4 the condition may stand behind the fields."""
+    """Since Redis 8.4 the condition may follow the fields."""
     options = _options(argv[3:], {b"NX": 0, b"XX": 0, b"GT": 0, b"LT": 0, b"FIELDS": -1})
     fields = options.pop(b"FIELDS", [])
     scratch.run([*argv[:3], *options, *_fields(fields)])
@@ -96,20 +103,20 @@ def _hgetdel(scratch: Scratch, argv: list[bytes]) -> None:
 
 # --------------------------------------------------------------------- streams
 
-_TRIMMING: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0, b"IDMP": 2, b"IDMPAUTO": 1}
+_TRIM_OPTIONS: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0, b"IDMP": 2, b"IDMPAUTO": 1}
 
 
 def _xadd(scratch: Scratch, argv: list[bytes]) -> None:
-    """XADD and XTRIM. The server has made an approximate threshold exact, and ignores LIMIT in the file."""
+    """XADD and XTRIM. Redis logs an approximate threshold as an exact one, and ignores LIMIT on load."""
     key, at = argv[1], 2
     policy, threshold = _KEEP, list[bytes]()
-    while at < len(argv) and ((name := argv[at].upper()) in _TRIMMING or name in _POLICIES):
+    while at < len(argv) and ((name := argv[at].upper()) in _TRIM_OPTIONS or name in _POLICIES):
         if name in _POLICIES:
             policy = name
         elif name in (b"MAXLEN", b"MINID"):
             at += argv[at + 1] in (b"=", b"~")
             threshold = [name, argv[at + 1]]
-        at += 1 + _TRIMMING.get(name, 0)
+        at += 1 + _TRIM_OPTIONS.get(name, 0)
     if argv[0] == b"XADD":
         scratch.run([b"XADD", key, *argv[at:]])
     elif at < len(argv) or not threshold:
@@ -129,7 +136,7 @@ def _trim(stream: Stream, threshold: list[bytes], policy: bytes) -> None:
     at = 0
     while count > 0 and at < len(stream):
         id = stream.entries.at(at)[0]
-        if _release(stream, id, policy):
+        if _apply_policy(stream, id, policy):
             stream.entries.pop(id)
             count -= 1
         else:
@@ -141,8 +148,8 @@ def _groups(stream: Stream) -> list[Group]:
     return [group for name in stream.group_names if (group := stream.find_group(name)) is not None]
 
 
-def _release(stream: Stream, id: bytes, policy: bytes) -> bool:
-    """Do with the pending entries of an id what a policy says; tell whether its entry may be deleted."""
+def _apply_policy(stream: Stream, id: bytes, policy: bytes) -> bool:
+    """Apply a policy to an id's pending entries; return whether the stream entry may be deleted."""
     if policy == _DELETE:
         for group in _groups(stream):
             group.acknowledge(id)
@@ -151,40 +158,40 @@ def _release(stream: Stream, id: bytes, policy: bytes) -> bool:
     return all(id <= one.delivered and one.pending.get(id) is ABSENT for one in _groups(stream))
 
 
-def _own_group(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
-    scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])  # refuses a group that is not there
+def _group_for_write(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
+    scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])  # fails if the group does not exist
     stream = streams.own(scratch.space, argv[1])
     group = stream.find_group(argv[2])
     assert group is not None
     return stream, group
 
 
-def _deleting(words: list[bytes]) -> tuple[bytes, list[bytes]]:
-    options = _options(words, {**dict.fromkeys(_POLICIES, 0), b"IDS": -1})
-    ids = [streams.take_id(word) for word in options.pop(b"IDS", [])]
+def _parse_delete(args: list[bytes]) -> tuple[bytes, list[bytes]]:
+    options = _options(args, {**dict.fromkeys(_POLICIES, 0), b"IDS": -1})
+    ids = [streams.take_id(arg) for arg in options.pop(b"IDS", [])]
     return next(iter(options), _KEEP), ids
 
 
 def _xdelex(scratch: Scratch, argv: list[bytes]) -> None:
-    policy, ids = _deleting(argv[2:])
+    policy, ids = _parse_delete(argv[2:])
     if streams.find(scratch.space, argv[1]) is not None:
         stream = streams.own(scratch.space, argv[1])
         for id in ids:
-            if _release(stream, id, policy):
+            if _apply_policy(stream, id, policy):
                 stream.delete(id)
 
 
 def _xackdel(scratch: Scratch, argv: list[bytes]) -> None:
-    policy, ids = _deleting(argv[3:])
-    stream, group = _own_group(scratch, argv)
+    policy, ids = _parse_delete(argv[3:])
+    stream, group = _group_for_write(scratch, argv)
     for id in ids:
-        if group.acknowledge(id) and _release(stream, id, policy):
+        if group.acknowledge(id) and _apply_policy(stream, id, policy):
             stream.delete(id)
 
 
 def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
     options = _options(argv[4:], {b"IDS": -1, b"RETRYCOUNT": 1, b"FORCE": 0})
-    stream, group = _own_group(scratch, argv)
+    stream, group = _group_for_write(scratch, argv)
     for id in map(streams.take_id, options.get(b"IDS", [])):
         former = group.find_pending(id)
         if former is None and (b"FORCE" not in options or stream.entries.get(id) is ABSENT):
@@ -196,8 +203,8 @@ def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
         group.deliver(id, NOBODY, scratch.space.ahead_ms, times)
 
 
-def _nothing(scratch: Scratch, argv: list[bytes]) -> None:
-    """For commands that change no data that BalsaDB keeps."""
+def _ignore(scratch: Scratch, argv: list[bytes]) -> None:
+    """Ignore a command that changes nothing that BalsaDB stores."""
 
 
 TRANSLATIONS: Final[dict[bytes, Callable[[Scratch, list[bytes]], None]]] = {
@@ -211,5 +218,5 @@ TRANSLATIONS: Final[dict[bytes, Callable[[Scratch, list[bytes]], None]]] = {
     b"XDELEX": _xdelex,
     b"XACKDEL": _xackdel,
     b"XNACK": _xnack,
-    **dict.fromkeys((b"XCFGSET", b"XIDMPRECORD", b"PING", b"PUBLISH", b"SPUBLISH", b"REPLCONF"), _nothing),
+    **dict.fromkeys((b"XCFGSET", b"XIDMPRECORD", b"PING", b"PUBLISH", b"SPUBLISH", b"REPLCONF"), _ignore),
 }
