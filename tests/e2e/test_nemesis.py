@@ -36,8 +36,11 @@ def test_clients_see_one_correct_copy_through_kills_pauses_and_cut_links(nodes, 
 
 BUGS = {
     "a leader reads without asking a quorum": ("depose the leader", "not linearizable"),
-    "a follower reads what it has": ("isolate one", "not linearizable"),
-    "the boot counter is not raised": ("kill one", "event=stopped .*(own payload|an old copy was put back)"),
+    "a follower reads without a read index": ("isolate one", "not linearizable"),
+    "the boot counter is not incremented": (
+        "kill one",
+        "event=stopped .*(own payload|an old copy was put back)",
+    ),
 }
 """Bugs on purpose, with the fault that brings them to light and what is then found."""
 

@@ -1,6 +1,8 @@
-"""Every bug on purpose still finds the text that it replaces."""
+"""Fast checks of the catalogue: every patch applies, and scripted mutants stay few."""
 
 from __future__ import annotations
+
+from collections import Counter
 
 from mutants.catalogue import MUTANTS
 from mutants.planting import Gone, planted
@@ -15,3 +17,8 @@ def test_every_bug_finds_its_place():
         except (Gone, AttributeError, ImportError) as error:
             gone.append(f"{mutant.name}: {error}")
     assert gone == []
+
+
+def test_no_rule_has_more_than_one_scripted_mutant():
+    counts = Counter(rule for mutant in MUTANTS if mutant.scenario for rule in mutant.rule.split(", "))
+    assert {rule: count for rule, count in counts.items() if count > 1} == {}

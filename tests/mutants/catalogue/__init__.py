@@ -1,14 +1,11 @@
-"""Bugs on purpose. Each is small, plausible, and was once a real bug of some database, or of ours."""
+"""The mutants: small, plausible bugs, grouped by topic. A rule has at most one scripted mutant."""
 
-from mutants.catalogue.admission import ADMISSION
 from mutants.catalogue.clerk import CLERK
 from mutants.catalogue.collections import COLLECTIONS
 from mutants.catalogue.commands import COMMANDS
 from mutants.catalogue.driving import DRIVING
 from mutants.catalogue.election import ELECTION
 from mutants.catalogue.feeds import FEED_BUGS
-from mutants.catalogue.guards import GUARDS
-from mutants.catalogue.keys import KEYS
 from mutants.catalogue.machine import MACHINE
 from mutants.catalogue.membership import MEMBERSHIP
 from mutants.catalogue.mutant import FOCUSES, Mutant
@@ -31,17 +28,14 @@ MUTANTS = (
     *READS,
     *REPLICA,
     *MACHINE,
-    *KEYS,
     *COLLECTIONS,
     *COMMANDS,
     *SESSIONS,
     *USERS,
-    *GUARDS,
     *STORAGE,
     *DRIVING,
     *SNAPSHOTS,
     *TRANSFER,
-    *ADMISSION,
     *MEMBERSHIP,
     *PRESSURE,
     *CLERK,

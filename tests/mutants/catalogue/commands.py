@@ -1,4 +1,4 @@
-"""Bugs in commands that have stopped, hung or split every node of a cluster (rules S4 and S5)."""
+"""Commands that crash or hang every node, or make nodes diverge (rules S4, S5)."""
 
 import sys
 
@@ -13,9 +13,9 @@ COMMANDS = (
         100,
         ("kv.types.hyperloglog:estimate", "if not total:", "if False:"),
     ),
-    fuzzed("a blocking read behind a transaction is run again for ever", "S5", 100, _SPINNING_READ),
+    fuzzed("a blocking read after a transaction loops forever", "S5", 100, _SPINNING_READ),
     mutant(
-        "a blocking read behind a transaction hangs its node", "S5", 300, _SPINNING_READ, focus=ANY_COMMAND
+        "a blocking read after a transaction hangs its node", "S5", 300, _SPINNING_READ, focus=ANY_COMMAND
     ),
     fuzzed(
         "a new consumer counts in the size of its stream only after a restart",

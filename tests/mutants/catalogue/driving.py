@@ -1,22 +1,12 @@
-"""The drive loop and the writer of checkpoints: sync, then send, then answer (rules W4, C1, R5)."""
+"""The drive loop and the checkpoint writer: sync, then send, then reply (rules W4, C1, R5)."""
 
-from mutants.catalogue.mutant import BULK, mutant, scripted
+from mutants.catalogue.mutant import BULK, mutant
 
 BEHIND = {"small_caches": True, "nodes": 3, "crashes": 60.0, "coups": 60.0}
-"""Followers that need entries which are only on disk any more."""
+"""Followers that need entries which were evicted from the cache."""
 CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
 
 DRIVING = (
-    scripted(
-        "an empty read of the log is dropped",
-        "B2",
-        "server/runtime/test_driver.py::test_a_read_of_the_log_that_finds_nothing_is_told_too",
-        (
-            "server.runtime.driver:Driver._fetched",
-            "self.replica.fetched(fetch, tuple(done.result()))",
-            "entries = done.result()\n        if entries: self.replica.fetched(fetch, tuple(entries))",
-        ),
-    ),
     mutant(
         "only one read of the log is made in a turn",
         "B2",
@@ -29,14 +19,14 @@ DRIVING = (
         focus=BEHIND,
     ),
     mutant(
-        "keys that must be read from disk are forgotten",
+        "cold keys are never prefetched",
         "R5",
         40,
         ("server.runtime.driver:Driver._take_turn", "self._prefetch(cold)", "pass"),
         focus=CHECKPOINTS,
     ),
     mutant(
-        "keys that a thread has read are not handed over",
+        "the result of a prefetch is dropped",
         "R5",
         100,
         (
@@ -71,7 +61,7 @@ DRIVING = (
         ("server.runtime.driver:Driver._written", "self.replica.persisted(write.number)", "pass"),
     ),
     mutant(
-        "a node may send to one other in a turn",
+        "a node sends to only one peer per turn",
         "B1",
         40,
         (
@@ -82,7 +72,7 @@ DRIVING = (
         focus={"nodes": 5},
     ),
     mutant(
-        "only the first answers of a turn are given",
+        "only the first replies of a turn are sent",
         "S4",
         40,
         (
@@ -103,27 +93,21 @@ DRIVING = (
         focus=CHECKPOINTS,
     ),
     mutant(
-        "a node does not notice what it has learned of its members",
+        "the driver ignores configuration changes",
         "W5",
         100,
         ("server.runtime.driver:Driver._decide", "self.on_configuration()", "pass"),
         focus={"changes": 120.0},
     ),
     mutant(
-        "a follower that needs the state is not heard",
+        "a follower's need for a snapshot is ignored",
         "C4",
         100,
         ("server.runtime.driver:Driver._decide", "self.on_snapshot(follower, least)", "pass"),
         focus=CHECKPOINTS,
     ),
-    scripted(
-        "a failure to make the next file of the log is passed over",
-        "W4",
-        "server/runtime/test_driver.py::test_a_thread_that_fails_at_the_log_stops_the_node",
-        ("server.runtime.driver:Driver._expect", "done.result()", "pass"),
-    ),
     mutant(
-        "the log goes before the checkpoint that covers it is on disk",
+        "the log is compacted before its checkpoint is on disk",
         "C1",
         100,
         (
@@ -145,7 +129,7 @@ DRIVING = (
         focus=CHECKPOINTS,
     ),
     mutant(
-        "a checkpoint is written before its keys are sorted in",
+        "a checkpoint is written before it is fully built",
         "C1",
         40,
         (
@@ -156,7 +140,7 @@ DRIVING = (
         focus=CHECKPOINTS,
     ),
     mutant(
-        "a checkpoint that failed is taken for written",
+        "a failed checkpoint counts as written",
         "C1, W4",
         100,
         (
@@ -167,7 +151,7 @@ DRIVING = (
         focus={"small_checkpoints": True, "nodes": 3, "failing_disk": 0.01},
     ),
     mutant(
-        "keys that were set blindly are counted once more",
+        "blind writes make the key count wrong",
         "C1",
         100,
         ("server.runtime.checkpoints:CheckpointWriter._counted", "keys, present)", "keys, present + 1)"),

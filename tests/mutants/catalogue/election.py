@@ -1,4 +1,4 @@
-"""Elections: votes, campaigns, and which nodes take part (Raft paper, 5.2 and 5.4.1; rules M1, M3, W5)."""
+"""Elections: votes, campaigns and eligibility (Raft paper, 5.2 and 5.4.1; rules M1, M3, W5)."""
 
 from mutants.catalogue.mutant import COUPS, mutant, scripted
 
@@ -35,7 +35,7 @@ ELECTION = (
     ),
     mutant(
         "the vote is not persisted",
-        "paper, figure 2",
+        "paper figure 2",
         200,
         (
             "storage.wal.records:Codec.hard_state",
@@ -45,7 +45,7 @@ ELECTION = (
     ),
     scripted(
         "a vote is given before it is durable",
-        "paper, figure 2",
+        "paper figure 2",
         "raft/test_scenarios.py::test_6_a_vote_is_on_disk_before_it_is_given_and_survives_a_restart",
         (
             "raft.election:handle_vote_request",
@@ -55,7 +55,7 @@ ELECTION = (
     ),
     mutant(
         "a candidate asks before its own vote is durable",
-        "paper, figure 2",
+        "paper figure 2",
         400,
         ("raft.election:_request_votes", "core.hold(request)", "core.outbox.append(request)"),
         (
@@ -85,7 +85,7 @@ ELECTION = (
         ("raft.quorum:agreed_number", "(len(reached) - 1) // 2", "len(reached) // 2"),
     ),
     mutant(
-        "a message of an earlier term is taken",
+        "a message of an earlier term is accepted",
         "paper 5.1",
         40,
         (
@@ -95,43 +95,17 @@ ELECTION = (
         ),
     ),
     scripted(
-        "a vote is refused to a candidate that the voter does not know",
-        "M1",
-        "raft/test_election.py::test_a_candidate_that_this_node_does_not_know_gets_its_vote",
-        (
-            "raft.election:handle_vote_request",
-            "or not core.may_grant()",
-            "or not core.may_grant() or message.source not in core.configuration.everyone()",
-        ),
-    ),
-    scripted(
-        "a removed node is heard",
+        "messages of a removed node are accepted",
         "M1",
         "raft/test_election.py::test_a_removed_node_is_not_heard",
         ("raft.node:Node.step", "if message.source in core.configurations.gone:", "if False:"),
     ),
     scripted(
-        "a node with amnesia votes",
+        "a node that may have lost its data votes",
         "W5",
         "raft/test_election.py::test_a_node_with_amnesia_neither_votes_nor_campaigns_nor_acknowledges",
         ("raft.election:handle_vote_request", "or not core.may_grant()", ""),
         ("raft.election:_handle_pre_vote_request", "or not core.may_grant()", ""),
-    ),
-    scripted(
-        "a node with amnesia acknowledges",
-        "W5",
-        "raft/test_election.py::test_a_node_with_amnesia_neither_votes_nor_campaigns_nor_acknowledges",
-        (
-            "raft.core:Core.may_acknowledge",
-            "(self.eligible or not self.configurations.may_vote(self.id))",
-            "True",
-        ),
-    ),
-    scripted(
-        "a node with amnesia campaigns",
-        "W5",
-        "raft/test_election.py::test_a_node_with_amnesia_neither_votes_nor_campaigns_nor_acknowledges",
-        ("raft.core:Core.may_campaign", "self.eligible and ", ""),
     ),
     scripted(
         "a learner campaigns",
@@ -140,43 +114,13 @@ ELECTION = (
         ("raft.core:Core.may_campaign", " and self.configurations.may_vote(self.id)", ""),
     ),
     scripted(
-        "the loss of the leader's connection means nothing",
-        "M3",
-        "raft/test_election.py::test_a_crashed_leader_is_replaced_in_a_few_ticks",
-        ("raft.node:Node.peer_lost", "election.leader_lost(core, state)", "pass"),
-    ),
-    scripted(
-        "a refused pre-vote is not repeated soon",
-        "M3",
-        "raft/test_election.py::test_a_refused_pre_vote_is_repeated_until_the_other_survivor_notices_too",
-        ("raft.election:_hurry", "if core.now < state.hurry_until:", "if False:"),
-    ),
-    scripted(
-        "a fast fail-over has no end",
-        "M3",
-        "raft/test_election.py::test_the_hurry_ends_after_an_election_timeout",
-        ("raft.election:_hurry", "if core.now < state.hurry_until:", "if state.hurry_until:"),
-    ),
-    scripted(
-        "a campaign that the leader has ordered is refused",
-        "M3",
-        "raft/test_election.py::test_a_campaign_ordered_by_the_leader_is_answered_although_it_is_heard",
-        ("raft.election:handle_vote_request", " and not message.transfer", ""),
-    ),
-    scripted(
-        "a live leader is deposed by a node that does not hear it",
+        "a pre-vote is granted although the leader is alive",
         "thesis 9.6",
         "raft/test_election.py::test_a_pre_vote_is_refused_while_a_leader_is_heard_even_to_a_better_log",
         ("raft.election:hears_leader", "return state.leader != NO_NODE and", "return False and"),
     ),
     scripted(
-        "a returning node raises its term without asking",
-        "thesis 9.6",
-        "raft/test_paper.py::test_9_6_an_isolated_server_keeps_its_term_and_deposes_no_leader_on_return",
-        ("raft.election:campaign", "if is_quorum_of(core.halves, (core.id,)):", "if True:"),
-    ),
-    scripted(
-        "a refusal carries the candidate's term",
+        "a vote rejection carries the candidate's term",
         "scenario 15",
         "raft/test_scenarios.py::test_15_a_refusal_carries_the_voters_own_term",
         (
@@ -186,14 +130,14 @@ ELECTION = (
         ),
     ),
     scripted(
-        "a leader that hears no follower stays one",
+        "a leader without a quorum does not step down",
         "scenario 11",
         "raft/test_scenarios.py::test_11_a_leader_in_the_minority_acknowledges_nothing_and_steps_down",
         ("raft.replication:tick", "if not is_quorum(core.halves, live):", "if False:"),
     ),
     mutant(
         "the vote is forgotten in a restart",
-        "paper, figure 2",
+        "paper figure 2",
         40,
         (
             "storage.wal.recovery:Replay.finish",

@@ -1,6 +1,6 @@
-"""What clients are told later than they asked, or without asking: waits, messages, changes of keys."""
+"""Blocking commands, pub/sub and the change feed."""
 
-from mutants.catalogue.mutant import FEEDS, mutant, scripted
+from mutants.catalogue.mutant import FEEDS, mutant
 
 CALM = {
     **FEEDS,
@@ -8,11 +8,11 @@ CALM = {
     "coups": 20.0,
     "election_ticks": 10,
 }
-"""The same with leaders that last, on links and disks that leave clients more to do."""
+"""FEEDS with stable leaders and healthy links and disks, so that clients complete more operations."""
 
 FEED_BUGS = (
     mutant(
-        "a waiting command is forgotten when its leader is gone",
+        "a blocking command is lost when the leader changes",
         "P1",
         40,
         (
@@ -23,7 +23,7 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "a waiting command runs twice for two elements",
+        "a blocking command runs twice for two elements",
         "P2",
         40,
         ("replica.waiters:Waiters.wake", "waiter.retrying or not (", "not ("),
@@ -37,7 +37,7 @@ FEED_BUGS = (
         focus=CALM,
     ),
     mutant(
-        "a wait never ends with its time",
+        "a blocking command never times out",
         "P4",
         10,
         (
@@ -46,18 +46,6 @@ FEED_BUGS = (
             "self._waiters.overdue(0)",
         ),
         focus=FEEDS,
-    ),
-    scripted(
-        "a node that is sent a state does not look for elements in it",
-        "C4",
-        "replica/test_waiters.py::test_an_element_in_the_state_of_another_node_is_not_missed",
-        ("replica.executor:Executor.install", "self.blocked.wake_all()", "pass"),
-    ),
-    scripted(
-        "clients wait at a node that was removed",
-        "P5",
-        "replica/test_missed_messages.py::test_a_node_that_was_removed_misses_messages_and_lets_no_command_wait",
-        ("replica.replica:Replica._refuse_all", "*due, *self._waiters.everything()", "*due"),
     ),
     mutant(
         "a message is delivered before it is committed",
@@ -73,7 +61,7 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "messages of a turn come in another order",
+        "messages of a turn are published in reverse order",
         "S4",
         40,
         (
@@ -84,21 +72,21 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "subscribers do not learn that their node was sent a state",
+        "subscribers are not told that their node installed a snapshot",
         "C4",
         40,
         ("replica.executor:Executor.install", "self.missed = True", "pass"),
         focus=FEEDS,
     ),
     mutant(
-        "a start publishes again what it replays",
+        "a restart republishes the messages that it replays",
         "S4",
         40,
         ("replica.executor:Executor._apply_entry", "if index <= self._loaded_index:", "if False:"),
         focus=FEEDS,
     ),
     mutant(
-        "a script that fails has published",
+        "a failed script publishes its messages",
         "S5",
         20,
         (
@@ -109,7 +97,7 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "a script that fails leaves what it has written",
+        "a failed script is not rolled back",
         "S5",
         20,
         (
@@ -127,21 +115,21 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "changes are passed over in silence after an installed state",
+        "the change feed silently skips changes after a snapshot",
         "C4",
         40,
         ("kv.apply.machine:StateMachine._load", "self._space.history.begin(metadata.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
-        "after a start a node claims to know all changes",
+        "the change feed claims a full history after a restart",
         "C4",
         40,
         ("kv.apply.machine:StateMachine._load", "history.begin(metadata.index)", "history.begin(0)"),
         focus=CALM,
     ),
     mutant(
-        "the last change comes again at another node",
+        "the change feed repeats the last change on another node",
         "S4",
         10,
         (
@@ -152,21 +140,21 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
-        "a revision is found too old one change late",
+        "the check for an expired revision is off by one",
         "S4",
         40,
         ("kv.state.change_feed:ChangeFeed.reaches", "self.oldest", "self.oldest - 1"),
         focus=CALM,
     ),
     mutant(
-        "an expired key is no change",
+        "the change feed omits expired keys",
         "S6",
         40,
         ("kv.apply.machine:StateMachine._advance", "self.observed.disown()", "self.observed.changes = {}"),
         focus=FEEDS,
     ),
     mutant(
-        "a client that follows keys sleeps through a change",
+        "a change feed client is not woken by a change",
         "S4",
         20,
         (

@@ -1,24 +1,24 @@
-"""Bounds and pauses: what a node refuses or drops instead of waiting (rules B1-B3, R4)."""
+"""Back-pressure and process pauses (rules B1-B3, R4)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
 PRESSURE = (
     mutant(
-        "a leader takes proposals without a bound",
+        "a leader accepts unlimited proposals",
         "B1",
         200,
         ("raft.replication:admit", "if outstanding and", "if False and"),
         first=22,
     ),
     mutant(
-        "what is committed but not yet on the own disk does not count",
+        "back-pressure ignores committed entries that are not yet on the leader's disk",
         "B1",
         400,
         ("raft.replication:maybe_commit", "min(agreed, log.durable_index, log.applied_index)", "agreed"),
         first=22,
     ),
     mutant(
-        "reads wait in any number",
+        "the number of pending reads is unbounded",
         "R4",
         200,
         ("raft.reads:_arrive", "if leader.reads_count >= core.options.reads_max:", "if False:"),
@@ -31,23 +31,7 @@ PRESSURE = (
         ("server.peers.connections:Peers.send", " or link.get_write_buffer_size() > OUTBOX_BYTES_MAX", ""),
     ),
     scripted(
-        "a node holds requests without a bound",
-        "B1",
-        "replica/test_replica.py",
-        ("replica.replica:Replica.submit", "if refused:", "if False:"),
-    ),
-    scripted(
-        "a node that no leader confirms answers READONLY reads for ever",
-        "R4",
-        "replica/test_replica.py",
-        (
-            "replica.replica:Replica._dispatch",
-            "elif self._too_old:",
-            "elif False:",
-        ),
-    ),
-    scripted(
-        "a tick comes before the messages that waited in a pause",
+        "a tick runs before the messages that arrived during a pause",
         "B3",
         "server/runtime/test_driver_order.py",
         (

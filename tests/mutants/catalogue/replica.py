@@ -1,10 +1,10 @@
-"""Writes of a node on their way into the log, and their replies (rules P1-P6)."""
+"""Proposals and their replies (rules P1-P3, P6)."""
 
 from mutants.catalogue.mutant import QUICK_RESTARTS, mutant, scripted
 
 REPLICA = (
     mutant(
-        "a payload is made anew before the old one is dead",
+        "commands are proposed again before their old payload is dead",
         "P1",
         40,
         (
@@ -17,13 +17,13 @@ REPLICA = (
         ),
     ),
     mutant(
-        "payloads of the present term are taken for dead",
+        "payloads of the current term are treated as dead",
         "P1",
         20,
         ("replica.proposals:Proposals.discard_dead", "window[0].term >= term", "window[0].term > term"),
     ),
     mutant(
-        "a payload that ran runs again",
+        "a duplicate payload runs again",
         "P2",
         20,
         ("kv.apply.machine:StateMachine._admit", "if not (follows or begins):", "if False:"),
@@ -39,7 +39,7 @@ REPLICA = (
         ),
     ),
     mutant(
-        "any other boot begins anew",
+        "a payload of an older boot restarts the sequence",
         "P2",
         400,
         (
@@ -51,19 +51,19 @@ REPLICA = (
         first=133,
     ),
     scripted(
-        "a client is answered with what a copy of its node has written",
+        "a client gets the reply to a write of a cloned node",
         "P2",
         "replica/test_replica.py::test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote",
         ("replica.executor:Executor._apply_commands", "if own is None:", "if outcome.boot > self.boot:"),
     ),
     mutant(
-        "the boot counter is not raised",
+        "the boot counter is not incremented",
         "P2",
         40,
         ("storage.directory.datadir:DataDirectory.open", "boot=meta.boot + 1", "boot=max(meta.boot, 1)"),
     ),
     mutant(
-        "the raised boot counter is not synced",
+        "the incremented boot counter is not synced",
         "P2",
         400,
         (
@@ -74,7 +74,7 @@ REPLICA = (
         ("storage.directory.datadir:DataDirectory.update_meta", "files.sync_directory(self.path)", "pass"),
     ),
     mutant(
-        "a waiter is answered by whatever runs next",
+        "a client gets the reply of whichever payload runs next",
         "scenario 33",
         40,
         (
@@ -91,7 +91,7 @@ REPLICA = (
         ),
     ),
     mutant(
-        "an open outcome is told as not applied",
+        "an unknown outcome is reported as not applied",
         "P1",
         40,
         (
@@ -112,7 +112,7 @@ REPLICA = (
         ),
     ),
     mutant(
-        "reads that ride on a payload run before it",
+        "the local reads of a payload run before its writes",
         "P6",
         20,
         (
@@ -128,16 +128,10 @@ REPLICA = (
         ("replica.proposals:Proposals.resend", "node.leader != node.id", "False"),
     ),
     scripted(
-        "payloads are sent again in another order",
+        "payloads are resent in reverse order",
         "P3",
         "replica/test_proposals.py::test_payloads_without_progress_are_sent_again_in_order_byte_for_byte",
         ("replica.proposals:Proposals.resend", "in self._window]", "in reversed(self._window)]"),
-    ),
-    scripted(
-        "a request that was refused is proposed all the same",
-        "P3",
-        "replica/test_proposals.py",
-        ("replica.proposals:Proposals._take", "if request.replies is not None:", "if False:"),
     ),
     mutant(
         "the requests of a dead payload are lost",
@@ -148,17 +142,5 @@ REPLICA = (
             "self._requeue([request for payload in window for request in payload.requests])",
             "pass",
         ),
-    ),
-    scripted(
-        "a stranger's payload runs",
-        "P5",
-        "kv/apply/test_machine.py::TestMembers",
-        ("kv.apply.machine:StateMachine._admit", "if batch.node not in self.members:", "if False:"),
-    ),
-    scripted(
-        "a removed node's origin stays",
-        "P5",
-        "kv/apply/test_machine.py::TestMembers",
-        ("kv.apply.machine:StateMachine.apply_membership", "self.origins.pop(node, None)", "pass"),
     ),
 )

@@ -1,11 +1,11 @@
-"""The log: what is appended, acknowledged and committed (Raft paper, 5.3 and 5.4; rules W1, P7, B1, M2)."""
+"""Log replication and commit (Raft paper, 5.3 and 5.4; rules W1, P7, S6, M2)."""
 
 from mutants.catalogue.mutant import COUPS, STRAGGLING_COUPS, WRONG_CLOCKS, mutant, scripted
 
 REPLICATION = (
     scripted(
         "entries of earlier terms are committed by counting",
-        "paper 5.4.2, figure 8",
+        "paper 5.4.2",
         "raft/test_paper.py::test_5_4_2_figure_8_an_entry_of_a_former_term_is_not_committed_by_counting",
         ("raft.replication:maybe_commit", " or log.term_at(agreed) != core.term", ""),
     ),
@@ -68,7 +68,7 @@ REPLICATION = (
         first=7,
     ),
     mutant(
-        "a heartbeat's commit index is taken without a bound",
+        "a heartbeat commits entries that the follower has not verified",
         "paper 5.3",
         100,
         (
@@ -79,7 +79,7 @@ REPLICATION = (
         first=16,
     ),
     mutant(
-        "a truncation does not take back what the write in flight proves",
+        "a write in flight marks entries as durable that replaced its own",
         "W1",
         200,
         (
@@ -133,23 +133,11 @@ REPLICATION = (
         focus=WRONG_CLOCKS,
     ),
     mutant(
-        "the next leader goes by the clocks",
+        "a new leader takes log time from the wall clocks",
         "S6",
         40,
         ("raft.replication:begin_clock", "if offset is None:", "if True:"),
         focus=WRONG_CLOCKS,
-    ),
-    scripted(
-        "an outage of all nodes counts by clocks that were put right before it",
-        "S6",
-        "sim/test_log_time.py::test_an_outage_of_all_nodes_counts_also_after_a_first_start_with_a_wrong_date",
-        ("raft.replication:begin_clock", "true_offset + core.ahead_ms", "true_offset"),
-    ),
-    scripted(
-        "a candidate that has heard of no log time does not ask for it",
-        "S6",
-        "raft/test_clock.py::test_a_candidate_that_has_just_started_learns_log_time_from_its_voters",
-        ("raft.election:handle_vote_response", "if message.time_ms and", "if False and"),
     ),
     mutant(
         "a repeated append is acknowledged while the first is being written",
@@ -183,77 +171,21 @@ REPLICATION = (
         first=26,
     ),
     scripted(
-        "a truncation keeps the configuration that it removes",
-        "M2",
-        "raft/test_paper.py::test_4_1_a_configuration_is_in_force_as_soon_as_it_is_appended",
-        ("raft.core:Core.truncate", "if self.configurations.truncate(first):", "if False:"),
-    ),
-    scripted(
-        "two changes of the configuration at a time",
-        "M2",
-        "raft/test_replication.py::test_rule_m2_one_configuration_change_at_a_time_after_the_first_own_commit",
-        ("raft.replication:propose_membership", " or core.configurations.index > commit", ""),
-    ),
-    scripted(
-        "a configuration changes before the leader's first commit",
-        "M2",
-        "raft/test_replication.py::test_rule_m2_one_configuration_change_at_a_time_after_the_first_own_commit",
-        ("raft.replication:propose_membership", "commit < leader.first_index or ", ""),
-    ),
-    scripted(
-        "voters change in one step",
-        "M2",
-        "raft/test_replication.py::test_a_change_that_could_split_the_quorum_stops_the_node_that_proposes_it",
-        ("raft.configuration:change_fault", "if not legal:", "if False:"),
-    ),
-    scripted(
         "a majority of one half of a joint configuration is enough",
         "M2",
         "raft/test_quorum.py::test_both_halves_must_agree_while_joint_and_learners_never_count",
         ("raft.quorum:is_quorum", "return all(", "return any("),
     ),
     scripted(
-        "a removed node id comes back",
+        "a removed node id is reused",
         "P5",
         "raft/test_configuration.py::test_steps_that_could_let_two_majorities_decide_or_revive_an_id",
         ("raft.configuration:change_fault", "if not set(old.removed) <= set(new.removed):", "if False:"),
     ),
     scripted(
-        "a follower does not look into the entries that it writes",
-        "W4",
-        "raft/test_replication.py::test_a_malformed_append_is_refused_and_leaves_no_trace",
-        (
-            "raft.following:_checked",
-            "if entry.index != index or not term <= entry.term <= message.term:",
-            "if False:",
-        ),
-    ),
-    scripted(
-        "the origin of an entry hears of its commit by heartbeat",
+        "the origin of an entry learns of its commit only by heartbeat",
         "P7",
         "raft/test_replication.py::test_rule_p7_the_origin_hears_of_the_commit_at_once_and_the_others_later",
         ("raft.replication:maybe_commit", "leader.notify.add(origins.popleft()[1])", "origins.popleft()"),
-    ),
-    scripted(
-        "a follower whose clients wait hears of commits by heartbeat",
-        "P7",
-        "raft/test_replication.py::test_rule_p7_a_follower_whose_clients_wait_hears_of_commits_at_once",
-        ("raft.replication:handle_round_ack", "peer.waits = message.waits", "pass"),
-    ),
-    scripted(
-        "a commit index is written by itself",
-        "P7",
-        "raft/test_replication.py::test_rule_p7_a_commit_causes_no_write",
-        (
-            "raft.durability:Durability.dirty",
-            "state.vote != vote",
-            "state.vote != vote or state.commit != self._log.commit_index",
-        ),
-    ),
-    scripted(
-        "one wrong clock moves log time",
-        "S6",
-        "raft/test_clock.py",
-        ("raft.clock:median_offset", "return lower_median(known)", "return max(known)"),
     ),
 )

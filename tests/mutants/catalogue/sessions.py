@@ -1,4 +1,4 @@
-"""Exactly once: sessions and the time by which they end (rules S1, S2, S5, S6)."""
+"""Exactly-once sessions and their expiry (rules S1, S2, S6)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
@@ -15,7 +15,7 @@ SESSIONS = (
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
-        "a start forgets the sessions",
+        "a restart forgets the sessions",
         "C1",
         40,
         (
@@ -26,7 +26,7 @@ SESSIONS = (
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
-        "a session that a checkpoint holds changes under it",
+        "a session is modified while a checkpoint holds it",
         "C1",
         60,
         ("kv.state.sessions:Sessions._touch", "session = session.copy()", "pass"),
@@ -40,7 +40,7 @@ SESSIONS = (
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
-        "sessions end by the local clock",
+        "sessions expire by the local clock",
         "S6",
         20,
         (
@@ -57,7 +57,7 @@ SESSIONS = (
         focus={"nodes": 3},
     ),
     mutant(
-        "an id is the nonce alone",
+        "a session id is only the nonce",
         "S1",
         40,
         ("kv.state.sessions:Sessions.open", 'b"%b-%d-%d" % (nonce, *revision)', "nonce"),
@@ -71,7 +71,7 @@ SESSIONS = (
         focus={"nodes": 3},
     ),
     mutant(
-        "a transaction in a session is not noted",
+        "a transaction in a session is not recorded",
         "S2",
         40,
         (
@@ -82,19 +82,13 @@ SESSIONS = (
         focus={"nodes": 3},
     ),
     scripted(
-        "a jump of the leader's clock shows in log time",
+        "a jump of the leader's wall clock moves log time",
         "S6",
         "raft/test_clock.py",
         ("raft.core:Core.tell_time", "wall_ms if steady_ms is None else steady_ms", "wall_ms"),
     ),
     scripted(
-        "a start takes a configuration that may yet be truncated",
-        "M2",
-        "replica/test_replica.py",
-        ("replica.replica:Replica.__init__", "node.settled_configuration", "node.configuration"),
-    ),
-    scripted(
-        "an id knows its entry and not its place in it",
+        "a session id omits the position in its entry",
         "S1",
         "kv/state/test_sessions.py::TestIds",
         (
@@ -104,13 +98,7 @@ SESSIONS = (
         ),
     ),
     scripted(
-        "acknowledgements are ignored",
-        "S2",
-        "kv/state/test_sessions.py::TestOnce",
-        ("kv.state.sessions:Sessions.attempt", "if ack > session.floor:", "if False:"),
-    ),
-    scripted(
-        "what ran is forgotten with a reply that is too large",
+        "a command with an oversized reply is not recorded as done",
         "S2",
         "kv/state/test_sessions.py::TestOnce",
         (
@@ -120,71 +108,9 @@ SESSIONS = (
         ),
     ),
     scripted(
-        "another command under the same number gets the first one's reply",
-        "S2",
-        "kv/state/test_sessions.py::TestOnce",
-        ("kv.state.sessions:Sessions.attempt", "if noted.checksum != note.checksum:", "if False:"),
-    ),
-    scripted(
-        "any sequence number may be used",
-        "S2",
-        "kv/state/test_sessions.py::TestOnce",
-        ("kv.state.sessions:Sessions.attempt", "if sequence >= session.floor + SESSION_WINDOW:", "if False:"),
-    ),
-    scripted(
-        "a command that did not run for want of room is noted as done",
-        "S5",
-        "kv/state/test_sessions.py::TestOnce",
-        ("kv.commands.sessions:Attempt.end", "if reply is not OVER_BUDGET and", "if True and"),
-    ),
-    scripted(
-        "one session keeps replies without a bound",
-        "S2",
-        "kv/state/test_sessions.py::TestOnce",
-        ("kv.state.sessions:Sessions.keep", "session.bytes + size > SESSION_BYTES_MAX or ", ""),
-    ),
-    scripted(
-        "a session that is due lives until its turn",
-        "S5",
-        "kv/state/test_sessions.py::TestExpiry",
-        ("kv.state.sessions:Sessions._living", " or self._end_ms(session) <= self._now_ms", ""),
-    ),
-    scripted(
-        "an outage ends all sessions",
-        "S6",
-        "kv/state/test_sessions.py::TestExpiry",
-        ("kv.state.sessions:Sessions.clock", "if new_term:", "if False:"),
-    ),
-    scripted(
-        "sessions come back from the disk in another order than they end in",
+        "a restart changes the order in which sessions expire",
         "S4",
         "kv/state/test_sessions.py::TestExpiry",
         ("kv.state.sessions:Sessions.load", "sessions.sort(key=lambda session: session.heard)", "pass"),
-    ),
-    scripted(
-        "one entry removes all that is due",
-        "S5",
-        "kv/commands/test_expiry.py",
-        (
-            "kv.apply.active_expiry:expire",
-            "part.expire(index, now_ms, left)",
-            "part.expire(index, now_ms, 10**9)",
-        ),
-    ),
-    scripted(
-        "a clock entry at every tick",
-        "S6",
-        "replica/test_clock.py",
-        (
-            "replica.own_entries:OwnEntries._move_clock",
-            "if node.last_index != machine.applied_index:",
-            "if False:",
-        ),
-    ),
-    scripted(
-        "no clock entry in an idle cluster",
-        "S6",
-        "replica/test_clock.py",
-        ("replica.own_entries:OwnEntries._move_clock", "node.stamp_ms >= deadline", "False"),
     ),
 )

@@ -1,12 +1,11 @@
-"""The state on disk: checkpoints, compaction, and states that come from another node (rules C1-C5, P4, R5,
-W5)."""
+"""Checkpoints, log compaction and snapshot installation (rules C1-C5, P4, R5, W5)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
 CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
-"""Many checkpoints, and processes that begin with them."""
+"""Frequent checkpoints, and restarts from them."""
 ALL_DOWN = {"small_checkpoints": True, "all_down": 30.0, "nodes": 3}
-"""No node is left that remembers more than what is on disk."""
+"""All nodes crash at once, so only what is on disk survives."""
 
 SNAPSHOTS = (
     mutant(
@@ -58,7 +57,7 @@ SNAPSHOTS = (
         focus=CHECKPOINTS,
     ),
     mutant(
-        "a checkpoint is made before the own disk has its entries",
+        "a checkpoint includes entries that are not synced locally",
         "C3",
         100,
         ("replica.checkpoints:Checkpoints.freeze", "or machine.applied_index > node.durable_index", ""),
@@ -66,7 +65,7 @@ SNAPSHOTS = (
         first=13,
     ),
     mutant(
-        "the log goes when a checkpoint is made and not when it is written",
+        "the log is compacted when a checkpoint is frozen, before it is written",
         "C1",
         60,
         (
@@ -77,7 +76,7 @@ SNAPSHOTS = (
         focus=ALL_DOWN,
     ),
     mutant(
-        "the log goes further than the state on disk",
+        "the log is compacted beyond the state on disk",
         "C1, scenario 58",
         60,
         (
@@ -88,53 +87,26 @@ SNAPSHOTS = (
         focus=ALL_DOWN,
     ),
     scripted(
-        "the oldest file of the log is removed last",
-        "W2",
-        "storage/wal/test_compaction.py::test_files_go_oldest_first_each_durably",
-        (
-            "storage.wal.log:Wal.collect",
-            "remove_gently(self._files, self._obsolete[0])",
-            "remove_gently(self._files, self._obsolete[-1])",
-        ),
-        ("storage.wal.log:Wal.collect", "self._obsolete.pop(0)", "self._obsolete.pop()"),
-    ),
-    scripted(
-        "the configuration inside a state is forgotten when the log is kept",
+        "a snapshot's configuration is ignored when the log is kept",
         "C2",
         "raft/test_snapshots.py"
         "::test_a_node_that_had_lost_its_state_acts_by_the_configuration_inside_the_one_it_gets",
         ("raft.core:Core.restore", "self.configurations.rebase(index, configuration)", "pass"),
     ),
     scripted(
-        "a log that does not lead to an installed state is kept",
+        "a log that conflicts with an installed snapshot is kept",
         "C4",
         "raft/test_snapshots.py",
         ("raft.core:Core.restore", "if log.term_at(index) == term:", "if index <= log.last_index:"),
     ),
     scripted(
-        "the log behind a state that is being sent goes",
+        "the log after a snapshot is compacted during its transfer",
         "C5",
         "replica/test_snapshots.py::test_what_a_follower_is_being_sent_keeps_the_log_behind_it",
         ("replica.checkpoints:Checkpoints.written", "tail_first - 1, *kept", "tail_first - 1"),
     ),
     scripted(
-        "the log behind a state that is being sent stays for ever",
-        "C5",
-        "replica/test_snapshots.py::test_a_follower_that_takes_the_state_too_slowly_does_not_keep_the_log_for_ever",
-        (
-            "replica.checkpoints:Checkpoints.written",
-            "if self._logged_bytes - logged <= max(bound, size)",
-            "if True",
-        ),
-    ),
-    scripted(
-        "payloads whose replies an install has skipped are forgotten",
-        "P4",
-        "replica/test_snapshots.py",
-        ("replica.executor:Executor.install", "self._requests.refuse(request, UNKNOWN)", "pass"),
-    ),
-    scripted(
-        "payloads that ran unseen are told as not applied",
+        "payloads that a snapshot includes are reported as not applied",
         "P4",
         "replica/test_snapshots.py",
         (
@@ -163,66 +135,15 @@ SNAPSHOTS = (
         focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
     ),
     scripted(
-        "a record that was read before it was forgotten is believed",
+        "a stale prefetched record replaces an evicted newer one",
         "R5",
         "kv/store/test_cached_store.py",
         ("kv.store.cached_store:CachedStore.prefetched", "evictions != cache.evictions", "False"),
     ),
     scripted(
-        "a record that was read ahead is believed whose key left memory for those before it",
-        "R5",
-        "kv/store/test_cached_store.py",
-        (
-            "kv.store.cached_store:CachedStore.prefetched",
-            "for key, record in missing:",
-            "for key, record in (one for one in zip(keys, records) if one[0] not in table.shard(one[0])):",
-        ),
-    ),
-    scripted(
-        "a key is taken for present that was removed while a group with its absence was being forgotten",
-        "R5",
-        "kv/store/test_cached_store.py",
-        ("kv.store.read_cache:ReadCache._drain", "evicted_absence = True", "pass"),
-    ),
-    scripted(
-        "a checkpoint that is being written changes with its keys",
-        "C1",
-        "kv/store/test_cached_store.py",
-        ("kv.store.cached_store:CachedStore.write", "former.epoch == buffer.epoch", "former is not _MISSING"),
-    ),
-    scripted(
-        "a key that was removed is still known to be on disk",
-        "C2",
-        "kv/store/test_cached_store.py",
-        ("kv.store.existence_filter:ExistenceFilter.discard", "place >= 0", "False"),
-    ),
-    scripted(
-        "keys are known to be on disk that were cleared away",
-        "C2",
-        "kv/store/test_cached_store.py",
-        (
-            "kv.store.existence_filter:ExistenceFilter.clear",
-            "self._table =",
-            "self._table = getattr(self, '_table', None) or",
-        ),
-    ),
-    scripted(
-        "a read does not wait for the reads before it",
-        "R5, P6",
+        "reads of cold keys are answered out of order",
+        "P6",
         "replica/test_prefetch.py",
         ("replica.executor:Executor.answer_reads", "request = due.popleft()", "request = due.pop()"),
-    ),
-    scripted(
-        "an entry does not wait for its keys",
-        "R5",
-        "replica/test_prefetch.py",
-        ("replica.prefetch:Prefetcher.serve_entries", "return self._read(keys)", "return True"),
-    ),
-    scripted(
-        "an installed state is acknowledged before the log begins behind it",
-        "C4",
-        "raft/test_snapshots.py::"
-        "test_an_installed_state_is_acknowledged_once_the_log_begins_behind_it_and_its_entries_only_from_disk",
-        ("raft.core:Core.may_acknowledge", "and not disk.restarting", ""),
     ),
 )

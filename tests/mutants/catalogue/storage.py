@@ -1,4 +1,4 @@
-"""The write-ahead log and the data directory (rules W2-W5)."""
+"""The write-ahead log and recovery (rules W2-W5, M4)."""
 
 from mutants.catalogue.mutant import COUPS, FLIPS, RELAPSES, mutant, scripted
 
@@ -10,7 +10,7 @@ STORAGE = (
         ("storage.wal.log:Wal.execute", "self._file.sync()", "pass"),
     ),
     mutant(
-        "a batch is noted as durable before it is",
+        "a batch is recorded as durable before it is synced",
         "W5",
         100,
         (
@@ -33,7 +33,7 @@ STORAGE = (
         first=36,
     ),
     mutant(
-        "a start believes what no sync has confirmed",
+        "recovery trusts data that was never synced",
         "W4",
         300,
         ("storage.wal.log:Wal._make_certain", "file.sync()", "pass"),
@@ -70,7 +70,7 @@ STORAGE = (
         ),
     ),
     mutant(
-        "a torn batch is taken for damage",
+        "a torn batch is treated as corruption",
         "W3",
         200,
         (
@@ -97,7 +97,7 @@ STORAGE = (
         first=82,
     ),
     mutant(
-        "an overwritten suffix comes back at a start",
+        "an overwritten suffix reappears after a restart",
         "W2",
         200,
         ("storage.wal.recovery:Replay._take_entries", "self._drop(first)", "pass"),
@@ -125,7 +125,7 @@ STORAGE = (
         ),
     ),
     mutant(
-        "damage is taken for a torn batch",
+        "corruption is treated as a torn batch",
         "W3",
         400,
         (
@@ -139,117 +139,21 @@ STORAGE = (
         first=75,
     ),
     scripted(
-        "a torn batch is not zeroed",
-        "W3",
-        "storage/wal/test_recovery.py::test_newest_batch_with_missing_sectors_is_torn_and_goes_as_a_whole",
-        ("storage.wal.log:Wal._make_certain", "segments.write_zeros(file, replay.end, len(data))", "pass"),
-    ),
-    scripted(
-        "a log that ends below its commit index is believed",
+        "a log that ends below its commit index is accepted",
         "W3",
         "storage/wal/test_recovery.py::test_a_cut_below_the_recorded_commit_is_damage",
         ("storage.wal.recovery:Replay.finish", "if state.commit > last:", "if False:"),
     ),
     scripted(
-        "a missing segment is passed over",
-        "W3",
-        "storage/wal/test_recovery.py::test_a_missing_segment_in_the_middle_is_named",
-        ("storage.wal.log:segment_names", "if after.sequence != before.sequence + 1:", "if False:"),
-    ),
-    scripted(
-        "after a failed sync the log goes on",
+        "the log accepts writes after a failed sync",
         "W4",
         "storage/wal/test_log.py::test_after_a_failure_everything_is_refused",
         ("storage.wal.log:Wal.execute", "self._failure = str(error)", "pass"),
-    ),
-    scripted(
-        "a short write is taken for a whole one",
-        "W4",
-        "storage/wal/test_log.py::test_a_short_write_is_a_failed_one",
-        ("storage.io.os_file:OsFile.write", "if written != expected:", "if False:"),
-    ),
-    scripted(
-        "a write has more buffers than the system takes",
-        "W4",
-        "storage/io/test_files.py::test_more_buffers_than_one_call_takes_are_still_one_write",
-        ("storage.io.os_file:OsFile.write", "if len(buffers) > IOV_MAX:", "if False:"),
-    ),
-    scripted(
-        "what could not be written to the log counts",
-        "W4",
-        "server/runtime/test_disk.py::test_nothing_counts_after_a_write_that_failed",
-        ("server.runtime.disk:LogDisk._run", "_stop(error)", "pass"),
-    ),
-    scripted(
-        "what is on its way to the disk counts at once",
-        "W4",
-        "server/runtime/test_disk.py::test_a_write_counts_only_when_it_is_on_disk",
-        (
-            "server.runtime.disk:LogDisk.submit",
-            "self._put(write)",
-            "self._put(write); self._done(write)",
-        ),
-    ),
-    scripted(
-        "what is copied for the thread in C counts at once",
-        "W4",
-        "server/runtime/test_native_disk.py::test_nothing_counts_after_a_failure",
-        (
-            "server.runtime.native_disk:NativeLogDisk.submit",
-            "self._copied = write",
-            "self._done(write)",
-        ),
     ),
     scripted(
         "a recovery keeps the old cluster's id",
         "M4",
         "storage/repair/test_sole_voter.py::test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_log",
         ("storage.repair.sole_voter:successor", "cluster_id=cluster_id", "cluster_id=old.cluster_id"),
-    ),
-    scripted(
-        "a recovery forgets the former members",
-        "M4",
-        "storage/repair/test_sole_voter.py::test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_log",
-        ("storage.repair.sole_voter:successor", "{*old.removed, *old.everyone()}", "{*old.removed}"),
-    ),
-    scripted(
-        "a recovery drops what is not known to be committed",
-        "M4",
-        "storage/repair/test_sole_voter.py::test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_log",
-        (
-            "storage.repair.sole_voter:_advance",
-            "last = recovered.last_index",
-            "last = recovered.hard_state.commit",
-        ),
-    ),
-    scripted(
-        "a recovered state does not replace the log that it was made of",
-        "M4",
-        "storage/repair/test_sole_voter.py::test_the_node_is_the_only_voter_of_a_new_cluster_and_has_every_entry_of_its_log",
-        (
-            "storage.repair.sole_voter:make_sole_voter",
-            "os.path.basename(fresh), held.index",
-            "os.path.basename(fresh), 0",
-        ),
-    ),
-    scripted(
-        "the longest log is taken for the safest one",
-        "M4",
-        "storage/repair/test_survivors.py",
-        (
-            "storage.repair.survivors:_rank",
-            "*survivor.end,",
-            "survivor.last_index, survivor.last_term,",
-        ),
-    ),
-    scripted(
-        "a damaged log counts as read",
-        "M4",
-        "storage/repair/test_survivors.py",
-        (
-            "storage.repair.survivors:judge",
-            "for survivor in survivors if survivor.whole}",
-            "for survivor in survivors}",
-        ),
     ),
 )

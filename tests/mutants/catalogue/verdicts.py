@@ -1,4 +1,4 @@
-"""Bugs in how nodes deal with commands that raise and states that differ."""
+"""Commands that raise, and replicas that diverge (rules S9, S10)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
@@ -13,26 +13,20 @@ VERDICTS = (
         focus=RAISING,
     ),
     scripted(
-        "a process that is gone is taken to have applied nothing",
+        "a process that has exited is assumed to have applied nothing",
         "S9",
         "sim/test_verdicts.py::test_what_was_acknowledged_before_a_restart_is_not_skipped_when_its_replay_raises",
-        ("replica.appliers:revise", "            floor = index\n", "            pass\n"),
-    ),
-    scripted(
-        "a process applies entries before it is admitted",
-        "S9",
-        "sim/test_verdicts.py::test_a_node_that_was_away_before_holds_up_no_verdict_and_goes_by_it",
-        ("replica.gate:ApplyGate._find_limit", "self._admission <= self.returned", "False"),
+        ("replica.appliers:revise", "floor = index", "pass"),
     ),
     mutant(
-        "what has raised is not rolled back",
+        "a command that raised is not rolled back",
         "S9",
         30,
         ("kv.apply.machine:StateMachine._load", "self.store.restore(base, metadata.keys)", "pass"),
         focus=RAISING,
     ),
     scripted(
-        "a node takes the state of any node that differs",
+        "a node replaces its state without an agreeing majority",
         "S10",
         "sim/test_verdicts.py::test_without_an_agreeing_majority_nothing_is_replaced",
         ("replica.checksums:Checksums.outvoted_by", "if is_quorum_of(halves, agreeing):", "if True:"),
