@@ -9,5 +9,5 @@
 * checkers/ checks invariants of the cluster and of the `history` of client operations.
 * `trace` selects the events that explain a failure.
 
-The simulator ships with the package, so a failing seed can be replayed wherever that is installed.
+The simulator ships with the package, so a failing seed can be replayed wherever BalsaDB is installed.
 """

@@ -1,7 +1,7 @@
 """Bugs injected into commands: some raise an exception, others make a server's state diverge (rules S9, S10).
 
-They affect only the commands of `Prober`, whose arguments say which bug to trigger. Other clients, whose
-commands share log entries with those, must notice nothing but pauses.
+They affect only the commands of `Prober`, whose arguments say which bug to trigger. Other clients must notice
+nothing but pauses, even if their commands are in the same log entries.
 """
 
 from __future__ import annotations
@@ -13,11 +13,13 @@ from balsadb.kv.protocol.batch_types import Batch
 from balsadb.raft.types import NodeId
 
 RAISES: Final = b"raises"
-"""An APPEND to this key raises on the servers listed in its value, `<number>:<id>.<id>,`. An empty list means
-all servers, and `?` means any server with the probability FLAKY.
+"""An APPEND to this key raises an exception on the servers whose ids are listed in the appended value.
+
+The value has the form `<serial>:<id>.<id>,`. An empty list means all servers, and `?` makes each server raise
+with the probability FLAKY.
 """
 DRIFTS: Final = b"drifts"
-"""An APPEND to this key leaves a different value on the servers listed in its value."""
+"""An APPEND to this key makes the state diverge on the servers whose ids are listed in the appended value."""
 FLAKY: Final = 0.4
 
 

@@ -24,15 +24,15 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     partitions: float = 0.0
     """Network partitions per minute: symmetric, one-way, rings and single links."""
     coups: float = 0.0
-    """Times per minute that the leader's links are cut or clogged for about the length of an election."""
+    """Times per minute that the leader's messages are dropped or held back for about one election."""
     resets: float = 0.0
-    """Connection resets per minute, with `peer_lost` at both ends."""
+    """Connection resets per minute. Both ends are notified through `peer_lost`."""
     clogs: float = 0.0
     """Times per minute that a link holds back all messages for a while and then delivers them."""
     crashes: float = 0.0
     """Process kills per minute. Unsynced writes survive in the page cache."""
     crashes_in_writes: float = 0.0
-    """Probability of a crash during a log write. It is a hundred times higher for a write of a new term."""
+    """Probability of a crash during a log write; a hundred times higher if the write changes the term."""
     relapses: float = 0.0
     """Probability that a machine loses power right after its process has restarted."""
     power_losses: float = 0.0
@@ -46,7 +46,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     slow_sync: float = 0.0
     """Probability that a sync takes up to two seconds."""
     failing_disk: float = 0.0
-    """Probability that a file operation fails; the process stops then (rule W4)."""
+    """Probability that a file operation fails, which stops the process (rule W4)."""
     interrupted_starts: float = 0.0
     """Probability that a process is killed during recovery."""
     full_disks: float = 0.0
@@ -56,9 +56,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     transfers: float = 0.0
     """Leadership transfers requested per minute."""
     changes: float = 0.0
-    """Membership changes and leadership transfers requested per minute, at random servers. Many are
-    rejected.
-    """
+    """Requests per minute for membership changes or leadership transfers, sent to random servers."""
     state_losses: float = 0.0
     """Times per minute that a stopped server loses its state store but not its log. Only a minority is
     affected.
@@ -78,11 +76,9 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     snapshots.
     """
     collecting: bool = True
-    """False disables batching delays, so a command that arrives alone gets a log entry of its own."""
+    """Whether servers may briefly delay commands to batch them. If not, a lone command gets its own entry."""
     log_bytes_max: int = 0
-    """The `snapshot-log-bytes` of all servers, split up as in production. With 0, the parts are chosen at
-    random.
-    """
+    """The `snapshot-log-bytes` of all servers. With 0, each picks its log compaction thresholds at random."""
     users: bool = False
     """Adds the workload that creates and deletes an ACL user, `workloads.users`."""
     types: bool = False
@@ -105,7 +101,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     def some(strengths: tuple[float, ...]) -> float:
         return rng.choice(strengths) if rng.random() < 0.5 else 0.0
 
-    # A copy of the generator is used for these options, so that they don't change the rest of a seed's plan.
+    # Draw the following options from a copy of `rng`, so that they don't affect the rest of a seed's plan.
     aside = random.Random()
     aside.setstate(rng.getstate())
     changes = aside.choice((20.0, 60.0)) if aside.random() < 0.25 else 0.0

@@ -11,13 +11,13 @@ class Action(Enum):
     """What an operation does to its key."""
 
     GET = "get"
-    """Result: the value, or None when the key is absent."""
+    """Reads the key. Result: the value, or None when the key is absent."""
     PUT = "put"
     """Replaces the value. Result: None."""
     APPEND = "append"
     """Appends to the value, an absent key counting as empty. Result: the new length."""
     DELETE = "delete"
-    """Removes the key. Result: True when it was there."""
+    """Removes the key. Result: True if the key existed."""
 
 
 class Operation(msgspec.Struct, frozen=True):
@@ -27,7 +27,7 @@ class Operation(msgspec.Struct, frozen=True):
     action: Action
     key: bytes
     argument: bytes = b""
-    """The value of a PUT or an APPEND. For a DELETE, at most a tag that identifies the operation."""
+    """The value of a PUT or an APPEND. For a DELETE, an optional tag that identifies the operation."""
     result: bytes | int | bool | None = None
     """The reply. It is meaningless while `returned` is None."""
     called: float = 0.0

@@ -19,9 +19,7 @@ class MemberCounts(msgspec.Struct, frozen=True):
     """Counts of membership operations. One that adds or removes several nodes counts once."""
 
     asked: int = 0
-    """Requests sent to a server, successful or not. A leader that is removed also transfers leadership
-    unasked.
-    """
+    """Requests sent to servers, successful or not. A removed leader's automatic transfer is not included."""
     begun: int = 0
     """Additions, removals and replacements whose first configuration was committed."""
     added: int = 0
@@ -58,9 +56,7 @@ class MemberWatch:
         self._newest: dict[NodeId, Configuration] = {}
         """The latest configuration that each server was seen to have applied."""
         self._seen: set[Configuration] = {configuration}
-        """All committed configurations. None can recur, because a configuration keeps the ids of removed
-        members.
-        """
+        """All committed configurations seen so far. None can recur, since each lists all removed members."""
         self._ordered: set[tuple[Term, NodeId]] = set()
         """The term and the target of each leadership transfer that was initiated."""
         self._led: set[Term] = set()
@@ -92,9 +88,7 @@ class MemberWatch:
                 self._count(before, configuration)
 
     def _count(self, before: Configuration | None, now: Configuration) -> None:
-        """Count the change that a new configuration shows. The joint configuration lists who joins and
-        leaves.
-        """
+        """Count a membership change that begins or completes with the step from `before` to `now`."""
         if before is None:
             return
         if now.changing and not before.changing:

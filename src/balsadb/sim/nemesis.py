@@ -12,7 +12,7 @@ from balsadb.sim.server import Cluster, Server
 
 MINUTE_US = 60_000_000
 DOWN_US_MAX = (5_000, 200_000, 2_000_000)
-"""Upper bounds, one picked at random, for the downtime of a killed process, with or without a supervisor."""
+"""Upper bounds for the downtime of a killed process, from an instant to a slow restart; picked at random."""
 RELAPSE_US_MAX = (30_000, 300_000)
 TICK_US = 10_000
 FULL_US_MAX = 2_000_000
@@ -48,7 +48,7 @@ class Nemesis:
         self._stopped = False
         ids = sorted(world.servers)
         self._victims = rng.sample(ids, (len(ids) - 1) // 2)
-        """The servers whose disks may be corrupted. The others always form a majority."""
+        """The servers whose disks may be corrupted: always a minority."""
         self.count = 0
         """The number of faults injected so far."""
 
@@ -121,7 +121,7 @@ class Nemesis:
                 return [(a, b) for a, b in pairs if a in part and b not in part]
             case "isolated":
                 return [(a, b) for a, b in pairs if shuffled[0] in (a, b)]
-            case "ring":  # each node reaches only its neighbours, so all see different majorities
+            case "ring":  # each node reaches only its two neighbours in a ring
                 place = {node: i for i, node in enumerate(shuffled)}
                 return [(a, b) for a, b in pairs if (place[a] - place[b]) % len(ids) not in (1, len(ids) - 1)]
             case "leader":
@@ -258,8 +258,9 @@ class Nemesis:
             world.ask(server, words)
 
     def _may_leave(self, node: NodeId) -> bool:
-        """Return whether a server may be removed. With disk corruption, the immune servers must stay a
-        majority.
+        """Return whether a server may be removed.
+
+        If the plan corrupts disks, the servers that are exempt from corruption must remain a majority.
         """
         plan = self._world.plan
         fragile = plan.bit_flips or plan.state_losses
@@ -292,7 +293,7 @@ class Nemesis:
         node = self._rng.choice(learners) if learners else max(self._world.servers) + 1
         if node not in self._world.servers:
             server = self._world.build(node, known)
-            # The server may start before it is added, or long after.
+            # Start the new server after a random delay, so that it may come up before or long after RAFT ADD.
             self._later(self._rng.choice(DOWN_US_MAX), self._restart, server)
         return [b"%d" % node, b"peer:%d" % node, b"client:%d" % node]
 

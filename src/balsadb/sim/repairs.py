@@ -1,4 +1,4 @@
-"""Checks how servers handle the bugs injected by `bugs.py`, and acts as the operator when one is needed."""
+"""Checks how servers handle the bugs injected by `bugs.py`, and simulates the operator who must step in."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ LOOK_US = 500_000
 
 
 class Repairs:
-    """The incident monitor and simulated operator of one run."""
+    """Checks the incidents (failed entries, diverged states) of one run, and simulates its operator."""
 
     def __init__(self, world: Cluster) -> None:
         self._world = world
         self.counts: Counter[str] = Counter()
-        """Incidents by type, and under the key `operator` the number of operator interventions."""
+        """The number of incidents of each type. The key `operator` counts operator interventions."""
 
     def seen(self, server: Server, incidents: Sequence[Incident]) -> None:
-        """Check the incidents that a server logs. Every one must stem from an injected bug."""
+        """Check that each failed entry or diverged state that a server reports stems from an injected bug."""
         world = self._world
         for incident in incidents:
             self.counts[type(incident).__name__] += 1
@@ -40,11 +40,12 @@ class Repairs:
             world.note(f"server {server.id}: {incident}", server.id)
 
     def operate(self) -> None:
-        """Act as the operator from now on: fix the bug on, and restart, servers stuck at an unskippable
-        entry.
+        """Periodically do what an operator would do for servers that can't recover by themselves.
 
-        A server that is stuck for any other reason is left to fail the run. A checksum dispute is resolved in
-        favour of a server whose snapshot others are waiting for.
+        A server that is stuck at a failing entry which no verdict can skip is restarted without the injected
+        bug. A server that is stuck for any other reason is left to fail the run. If state checksums differ
+        and no quorum agrees on one, servers are restarted with `trust_node` set to the server whose snapshot
+        they need.
         """
         world = self._world
         for server in world.servers.values():
@@ -85,8 +86,9 @@ class Repairs:
         return any(one.node not in members or self._world.servers[one.node].broken for one in latest.admitted)
 
     def is_outvoted(self, configuration: Configuration) -> bool:
-        """Return whether a member's checksum differs from a quorum's. All must have applied the
-        same entries.
+        """Return whether a quorum shares a state checksum that another member does not have.
+
+        All members must be at the same applied index.
         """
         by_checksum: dict[int, list[NodeId]] = {}
         for node in configuration.everyone():

@@ -38,7 +38,7 @@ class Kind(Enum):
     SAFETY = "safety"
     """An invariant was violated."""
     LIVENESS = "liveness"
-    """The cluster did not answer within the time limit after all faults had ended."""
+    """The cluster did not answer within the time limit after all faults had ended, or a turn hung."""
     CRASH = "crash"
     """A node's code failed: a broken invariant, or an unexpected exception."""
 
@@ -49,7 +49,7 @@ class Outcome(msgspec.Struct, frozen=True):
     seed: int
     kind: Kind
     problem: str
-    """Empty when the run passed."""
+    """The description of the failure; empty if the run passed."""
     plan: FaultPlan
     found_by: str
     """The name of the checker or exception that ended the run; empty if it passed."""
@@ -62,7 +62,7 @@ class Outcome(msgspec.Struct, frozen=True):
     simulated_us: int
     cpu_seconds: float
     operations: int
-    """Operations that clients called."""
+    """The number of operations in the clients' histories."""
     faults: int
     members: MemberCounts
     """Counts of membership changes and leadership transfers."""
@@ -116,7 +116,7 @@ def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> 
     """Run `runs` seeds from `first` on, or as many as begin within `seconds`, on `jobs` processes."""
     seeds = itertools.count(first) if runs is None else iter(range(first, first + runs))
     deadline = None if seconds is None else time.monotonic() + seconds
-    # Fresh interpreters: nothing that this process has loaded or seeded can leak into a run.
+    # Spawn fresh interpreters, so that no module state or random seed of this process can affect a run.
     with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as pool:
         in_flight: set[Future[list[Outcome]]] = set()
         while True:

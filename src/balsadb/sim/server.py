@@ -75,7 +75,7 @@ SMALL = Options(
     cache_bytes_max=600,
     reads_max=3,
 )
-"""Tiny caches and windows, so that every limit is hit constantly."""
+"""Raft options with tiny caches and in-flight limits, so that every limit is hit constantly."""
 
 
 class Cluster(Protocol):
@@ -117,13 +117,11 @@ class Server:
     def __init__(
         self, world: Cluster, node_id: NodeId, rng: random.Random, joins: Configuration | None = None
     ) -> None:
-        """`joins` is the configuration that a server joining later was given; None for an initial member."""
+        """`joins` is the cluster's configuration when this server was added; None for an initial member."""
         self.id = node_id
         self.joins = joins
         self._admitted = joins is None
-        """Whether the server may vote. One that joined may once the log records its data directory's id (rule
-        W5).
-        """
+        """Whether the server may vote. A joining server may once the log records its store id (rule W5)."""
         self.replica: Replica | None = None
         """The running replica; None while the process is down."""
         self.paused = False
@@ -133,9 +131,9 @@ class Server:
         """The latest hard state (term, vote, commit index) that this server has synced."""
         self.starts = 0
         self.broken: str | None = None
-        """Why this server must not restart, if its data can no longer be trusted; otherwise None."""
+        """The corruption error that keeps this server from restarting; None if there is none."""
         self.damaged = False
-        """Whether a bit was flipped on this server's disk. Only then may it refuse to start."""
+        """Whether a bit was flipped on this server's disk. Without that, refusing to start is a bug."""
         self.bugs = Bugs(node_id, rng)
         self.flags: dict[str, int] = {}
         """Replica options that the simulated operator passes at the next start."""
@@ -285,7 +283,8 @@ class Server:
         self._loop = self._new_loop()
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
-        store = cast(StateStore, self._store)  # it has the methods that are used
+        # SimulatedStore has all methods of StateStore that the checkpoint writer uses.
+        store = cast(StateStore, self._store)
         checkpoints = self._checkpoints = CheckpointWriter(
             replica, self._wal, store, self._tail_bytes, loop, driver.wake, self.seconds
         )
@@ -316,7 +315,7 @@ class Server:
     def _make_log_disk(
         self, wal: Log, loop: asyncio.AbstractEventLoop, done: Callable[[WalWrite], None]
     ) -> SimulatedLogDisk:
-        # Looked up at each write, since a scenario may replace it.
+        # The lambda looks up `sync_us` at each write, because a test may replace that method.
         self._log_disk = SimulatedLogDisk(
             wal, self._loop, lambda write: self.sync_us(write), partial(self._synced, done)
         )
@@ -344,7 +343,8 @@ class Server:
         options = ReplicaOptions(payload_commands_max=3) if plan.small_caches else ReplicaOptions()
         enough = rng.choice((1, 1, 4, 64))
         options = structs.replace(options, collect_commands_min=enough if plan.collecting else 1)
-        if plan.collecting and enough == 4:  # in some runs, batch for even a few readers
+        # In some runs, delay reads for batching even if there are only a few.
+        if plan.collecting and enough == 4:
             options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
         self._tail_bytes = rng.choice((0, 500, 5_000))
         if plan.log_bytes_max:
@@ -361,7 +361,7 @@ class Server:
         )
 
     def _unreleased_bytes(self) -> int:
-        """Return the log's size beyond the retained tail at startup, or 0 if the plan sets no log limit."""
+        """Return the bytes by which the log exceeds `_tail_bytes`; always 0 if the plan sets no log limit."""
         assert self._wal is not None
         return max(0, self._wal.bytes - self._tail_bytes) if self._world.plan.log_bytes_max else 0
 
@@ -392,9 +392,11 @@ class Server:
             self._world.log_checker.in_doubt(self.id, in_flight.first_index)
 
     def _stopped(self, cause: BaseException | None) -> None:
-        """Handle a process that has exited on a local fault, or was killed during a file operation."""
+        """Handle a process that has exited with a `LocalFault`, or was killed during a file operation."""
         if cause is not None and (isinstance(cause, EntriesLost) or not isinstance(cause, LocalFault)):
-            raise cause  # a bug: the simulated disk never loses synced entries
+            # Any other exception is a bug, and so is EntriesLost: the simulated disk never loses synced
+            # entries.
+            raise cause
         if isinstance(cause, DataError) and not self.damaged:
             self.broken = str(cause)
         self.end(power_loss=cause is None and self._rng.random() < 0.5)
@@ -424,9 +426,7 @@ class Server:
         return self._world.scheduler.now_ms
 
     def seconds(self) -> float:
-        """Return the clock for measuring durations. It sometimes jumps ahead, as if the process was
-        preempted.
-        """
+        """Return the clock for measuring durations. It sometimes jumps ahead to simulate preemption."""
         if self._rng.random() < PREEMPTED:
             self._preempted_s += self._rng.random() * PREEMPTED_S_MAX
         return self._world.scheduler.now_us / 1e6 + self._preempted_s
@@ -530,21 +530,19 @@ class Server:
         return self._world.connections.call(self.id, node, self._world.servers[node].accept)
 
     def accept(self) -> tuple[Host, asyncio.Protocol] | None:
-        """Accept a snapshot connection: return its host and protocol, or None if the process is down."""
+        """Accept a snapshot connection: return this server's loop and a protocol, or None if it is down."""
         return (
             None if self._receiver is None else (self._loop, SnapshotPort(self._receiver, self._acknowledges))
         )
 
     def accept_client(self) -> tuple[Host, asyncio.Protocol] | None:
-        """Accept a Clerk's connection: return its host and protocol, or None if the server is not serving."""
+        """Accept a Clerk's connection: return this server's loop and a protocol, or None if not serving."""
         if self.replica is None or self.replica.outside:
             return None
         return self._loop, ClientPort(self)
 
     def _acknowledges(self, index: Index) -> None:
-        """Check that the server has the snapshot it acknowledges, because the sender may now
-        compact its log.
-        """
+        """Check that this server has the snapshot that it acknowledges, since the sender relies on that."""
         assert self.replica is not None
         state = self.state.metadata
         if index > max(self.replica.machine.applied_index, state.index if state else 0):

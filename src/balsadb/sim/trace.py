@@ -25,19 +25,19 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
 
 TOLD_MAX = 40
-"""Maximum number of events in a report, which shows the last ones."""
+"""Maximum number of events in a failure report. The most recent ones are shown."""
 
 
 class Event(NamedTuple):
     """One event in the trace."""
 
     at_us: int
-    """Simulated microseconds."""
+    """When the event happened, in simulated microseconds since the start of the run."""
     what: str
     servers: tuple[NodeId, ...]
     """The servers involved; empty means all."""
     first: Index
-    """The log entries involved are `first` to `last`; 0 if there are none."""
+    """The first log index involved; `first` and `last` are 0 if the event involves no entries."""
     last: Index
     routine: bool
     """True for frequent events that rarely explain a failure, such as heartbeats."""
@@ -47,9 +47,10 @@ class Event(NamedTuple):
 
 
 def explaining(events: Sequence[Event], failure: Exception) -> list[str]:
-    """Return the lines of the last events that have to do with a failure."""
+    """Return the most recent events that are relevant to a failure, as lines of text."""
     if not isinstance(failure, SafetyViolation):
-        return [str(event) for event in events[-TOLD_MAX:]]  # any event may explain a stall
+        # A hang or a crash names no servers or entries by which to filter.
+        return [str(event) for event in events[-TOLD_MAX:]]
     concerned = (event for event in reversed(events) if _concerns(event, failure))
     return [str(event) for event in islice(concerned, TOLD_MAX)][::-1]
 
@@ -116,4 +117,4 @@ _ABOUT: Mapping[type, Callable[[Any], _About]] = {
     VoteRequest: _vote_request,
     VoteResponse: _vote_response,
 }
-"""For each message type, a function that returns its details for the trace and the entries involved."""
+"""For each message type, a function that returns a message's trace text and its first and last log index."""

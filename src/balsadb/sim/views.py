@@ -1,4 +1,4 @@
-"""Protocols for the world and its servers, so that workloads and connections avoid circular imports."""
+"""`Protocol` types for `World` and `Server`, so that workloads and connections avoid circular imports."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from balsadb.sim.watched import Reference
 
 
 class ServerView(Protocol):
-    """A `sim.server.Server`."""
+    """The part of a `sim.server.Server` that workloads use."""
 
     id: NodeId
     replica: Replica | None
@@ -26,7 +26,7 @@ class ServerView(Protocol):
 
 
 class WorldView(Protocol):
-    """A `sim.world.World`."""
+    """The part of a `sim.world.World` that workloads and connections use."""
 
     scheduler: Scheduler
     network: Network

@@ -27,7 +27,7 @@ class Reference(StateMachine):
     def __init__(self, members: tuple[NodeId, ...]) -> None:
         super().__init__(members)
         self.on_applied: Callable[[Outcome | None], None] | None = None
-        """Called after each entry with the outcome of its commands, or None if it has none."""
+        """Called after each entry with the outcome of its commands; with None if it has no commands."""
         self.verdicts = EqualVerdicts()
         self.drifted = False
         """True once an injected bug has made a server's state diverge."""
@@ -78,7 +78,7 @@ class Reference(StateMachine):
             self.on_applied(None)
 
     def take_messages(self) -> list[Publication]:
-        """Return the messages published since the last call, and clear all recorded side effects."""
+        """Return the Pub/Sub messages published since the last call, and discard the recorded key changes."""
         observed = self.observed
         messages, observed.messages = observed.messages, []
         observed.changes, observed.database_replaced = {}, False
@@ -109,7 +109,7 @@ class WatchedMachine(StateMachine):
         reference: Reference,
         bugs: Bugs,
     ) -> None:
-        """The first server to apply an entry also applies it to `reference`."""
+        """The first server to apply an entry also applies it to the reference model, `reference`."""
         super().__init__(members, base, metadata, cache_bytes_max)
         self._watch = watch
         self._order = order
@@ -122,9 +122,7 @@ class WatchedMachine(StateMachine):
         self.restored_index = metadata.index
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
-        """Run a batch. An injected exception comes after all commands have made their changes: the worst
-        case.
-        """
+        """Run a batch, and trigger any injected bug afterwards, when there is the most to roll back."""
         outcome, space = super()._run(payload, reads, batch), self._space
         if batch is None or not outcome.ran:
             return outcome
@@ -143,9 +141,7 @@ class WatchedMachine(StateMachine):
 
     @property
     def has_drifted(self) -> bool:
-        """Whether an injected bug has made this state diverge, here or on the server that sent the
-        snapshot.
-        """
+        """Whether this state has diverged through an injected bug, directly or by way of a snapshot."""
         reference = self._reference
         return reference.drifted and self.checksum != reference.checksums[self.applied_index]
 

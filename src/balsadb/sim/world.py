@@ -115,7 +115,8 @@ class World:
                 AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
             )
         self.repairs = Repairs(self)
-        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:  # bulk clients flush all keys
+        # No prober in bulk runs: their FLUSHALL would delete the key that the prober checks.
+        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:
             rng = random.Random(f"prober of {seed}")
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
         self._probes: dict[Request, NodeId] = {}
@@ -123,8 +124,9 @@ class World:
         """When each server was last probed."""
         self._finals: list[Operation] = []
         self._answered: set[NodeId] = set()
-        """The servers that have returned the final values. A negated id means that its separate read was
-        answered.
+        """The ids of the servers that have answered their liveness probe.
+
+        A probe has two requests: `id` stands for the write followed by reads, `-id` for the separate read.
         """
 
     def _add_clients(self, rng: random.Random) -> None:
@@ -151,16 +153,16 @@ class World:
 
     @staticmethod
     def _fork(rng: random.Random) -> random.Random:
-        """Derive a random generator for one component, so that changes to it don't affect the others."""
+        """Derive a separate random generator, so that one component's draws don't affect the others'."""
         return random.Random(rng.getrandbits(64))
 
     def build(self, node: NodeId, joins: Configuration) -> Server:
-        """Create a machine whose server will join the cluster."""
+        """Create a server that will join the cluster, whose current configuration is `joins`."""
         self.servers[node] = Server(self, node, self._fork(self._builder), joins)
         return self.servers[node]
 
     def ask(self, server: Server, words: list[bytes]) -> None:
-        """Send a server a membership change or a leadership transfer, and ignore the reply."""
+        """Ask a server for a membership change or a leadership transfer, and ignore the reply."""
         if server.replica is not None:
             self.members.asked += 1
             request = Request(ConnectionOrder(None), RequestKind.CHANGE, [words], [], 1, sum(map(len, words)))
@@ -170,7 +172,7 @@ class World:
     # ----------------------------------------------------------------------- run
 
     def run(self) -> None:
-        """Run both phases. Raises SafetyViolation, LivenessViolation, or InvariantError of the core."""
+        """Run the safety and liveness phases. Raises SafetyViolation, LivenessViolation or InvariantError."""
         for server in self.servers.values():
             server.start()
         for client in self.clients:
@@ -189,7 +191,8 @@ class World:
         server = self._rng.choice(list(self.servers.values()))
         if server.replica is not None:
             size = self._rng.randint(1, self.plan.padding_bytes)
-            # Zeros too: recovery must distinguish them from sectors that a power loss left unwritten.
+            # Write zeros too: WAL recovery must distinguish them from sectors that a power loss left
+            # unwritten.
             value = self._rng.choice((b"\0", b"x")) * size
             request = Request(
                 ConnectionOrder(None), RequestKind.WRITE, [[b"SET", b"padding", value]], [], 1, size
@@ -199,12 +202,13 @@ class World:
         self.scheduler.after(self._rng.randrange(PAD_US_MAX), self._pad)
 
     def settle(self) -> None:
-        """Stop all faults and wait until every server serves. Raises LivenessViolation on timeout."""
+        """Stop all faults and wait until every server answers a probe, or raise LivenessViolation."""
         self.healthy = self.network.healthy = True
         self.nemesis.stop()
         for server in self.servers.values():
             server.wall_offset_ms = 0
-        # Messages may have been lost without any connection noticing: a full queue drops them (rule B1).
+        # Reset the connections in only half of the runs. The cluster must also recover from lost messages
+        # without a reset, because a full send queue drops messages silently (rule B1).
         if self._rng.random() < 0.5:
             for a in self.servers:
                 for b in self.servers:
@@ -221,9 +225,7 @@ class World:
             raise LivenessViolation(self._describe_standstill())
 
     def _probe(self, server: Server, node: NodeId) -> None:
-        """Send a server a write and reads of all final values, unless it has answered or a probe is in
-        flight.
-        """
+        """Send a server a liveness probe: a write and reads of all keys. Skip it if answered or in flight."""
         # Wait until no client has a request in flight, so that nothing changes after the values are read.
         if any(client.waiting for client in self.clients):
             return
@@ -241,19 +243,19 @@ class World:
             self._probes[request] = node
             request.context = self.scheduler.now_us / 1e6
             server.replica.submit(request)
-            # A separate read takes a different path than one attached to a write. Both must be answered.
+            # A read on its own takes a different code path than one pipelined behind a write, so probe both.
             read = Request(ConnectionOrder(None), RequestKind.READ, commands[:1], [], 1, 1)
             self._probes[read] = -node
             server.replica.submit(read)
             server.wake()
 
     def _settled(self) -> bool:
-        """Tell whether every server has answered and has applied the whole log."""
+        """Tell whether every server has answered its liveness probe and has applied the whole log."""
         configuration = self._newest_configuration()
         members = [self.servers[node] for node in configuration.everyone()]
         working = [server for server in members if server.broken is None]
         if configuration.changing and not any(server.broken for server in members):
-            return False  # a membership change must complete
+            return False  # wait until the membership change has completed
         if not all({server.id, -server.id} <= self._answered for server in working):
             return False
         indexes = {s.replica.machine.applied_index if s.replica else -1 for s in working}
@@ -370,7 +372,7 @@ class World:
         if node.role is Role.LEADER:
             self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
-        if self.plan.small_caches:  # the default limits are never reached
+        if self.plan.small_caches:  # only small limits are ever reached in a run, so skip the check otherwise
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)
@@ -396,7 +398,9 @@ class World:
             if machine.has_drifted or server.replica.is_broken:
                 return
             if server.joins is not None and not machine.configuration:
-                return  # a joining server learns the members from the log's first configuration
+                # A joining server's state is not comparable until it has applied the log's first
+                # configuration.
+                return
             if self.reference.applied_index == machine.applied_index:
                 self._digests.observed(NO_NODE, machine.applied_index, self.reference.digest())
             self._digests.observed(server.id, machine.applied_index, machine.digest())
@@ -408,7 +412,7 @@ class World:
             self.feeds.listeners.published(server, messages)
 
     def missed(self, server: Server) -> None:
-        """Tell a server's subscribers that it has skipped messages."""
+        """Tell a server's subscribers that the server has missed Pub/Sub messages."""
         if self.feeds is not None:
             self.feeds.listeners.missed(server)
 
@@ -446,9 +450,9 @@ class World:
     def _in_force(self, replica: Replica) -> list[Configuration]:
         """Return the configurations whose quorums may have committed the latest applied entry.
 
-        These are the one applied on this server, any later one that is in effect in some log but not yet
-        applied, and the last one of each leader that committed the entry, which the next leader may have
-        overwritten.
+        These are the configuration that this server has applied, the newest one in each running server's log,
+        and the last one of each leader that committed the entry. A later leader may have overwritten such a
+        leader's configuration, so it may be in no log any more.
         """
         later = [s.replica.node.configuration for s in self.servers.values() if s.replica is not None]
         later += [led for led, commit in self._led.values() if commit >= replica.gate.reached]

@@ -49,7 +49,7 @@ def parse_addresses(text: str, what: str = "--servers") -> list[tuple[str, int]]
 
 
 def is_ip_address(host: str) -> bool:
-    """Tell whether a host is an address already, so that no name has to be looked up."""
+    """Tell whether `host` is a literal IP address, which needs no DNS lookup."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -113,7 +113,7 @@ def _may_be_a_name(host: str) -> bool:
 
 
 def _port(text: str, whole: str, what: str) -> int:
-    # int() alone would take "1_000", "+5" and digits of other scripts.
+    # int() alone would accept "1_000", "+5" and non-ASCII digits.
     if not (text.isascii() and text.isdigit() and len(text) <= 5 and 1 <= int(text) <= 65535):
         raise UsageError(f"{what}: {text!r} in {whole!r} is not a port from 1 to 65535")
     return int(text)

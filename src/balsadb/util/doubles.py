@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _PLAIN_ZEROS: Final = 7
-"""Zeros that are written out before a number gets an exponent."""
+"""Limit on the padding zeros of decimal notation; beyond it, a number is written with an exponent."""
 _MANTISSA_BITS: Final = 53
 _EXACT_DIGITS: Final = 15
 """An integer with this many digits is exact as a double."""
 _DIGITS_MAX: Final = 18
-"""This many digits fit into 63 bits."""
+"""Any decimal integer with this many digits fits into a signed 64-bit integer."""
 _WHOLE_MAX: Final = 2.0**62
 """Integral values up to this are formatted as integers."""
 _ZERO: Final = 0x30
@@ -47,15 +47,17 @@ def parse_plain(text: bytes) -> float:
     if not scale:
         return float(whole) if 0 < len(text) <= _EXACT_DIGITS else -1.0
     if 1 < len(text) <= _EXACT_DIGITS:
-        return float(whole * scale + part) / float(scale)  # both are exact, so it is rounded once
+        # Both operands are exact, so the result is rounded once.
+        return float(whole * scale + part) / float(scale)
     if scale <= whole < 1 << _MANTISSA_BITS:
-        # The fraction is too far from the midpoint of two doubles for double rounding to matter.
+        # This rounds twice, in the division and in the sum. The result is still correct, because the decimal
+        # fraction can't be close enough to the midpoint between two doubles.
         return float(whole) + float(part) / float(scale)
     return -1.0
 
 
 def format_whole(number: float) -> bytes | None:
-    """Return the digits of a whole number that is not huge; -0 is 0. None for any other number."""
+    """Return the digits of an integral value within ±2^62, else None. Negative zero gives "0"."""
     if not -_WHOLE_MAX <= number <= _WHOLE_MAX:
         return None
     whole = int(number)
@@ -81,8 +83,10 @@ def shortest(number: float) -> bytes:
 
 
 def _with_fraction(number: float) -> bytes:
-    """Write a number above 1 that is not whole, digit by digit until no other double is as close (Steele and
-    White, "How to print floating-point numbers accurately")."""
+    """Format a non-integral number above 1 with the fewest digits that identify it among all doubles.
+
+    The algorithm is from Steele and White, "How to print floating-point numbers accurately".
+    """
     bits: i64 = _MANTISSA_BITS + 1 - int(number).bit_length()
     one: i64 = 1 << bits
     digits: i64 = int(number)
@@ -101,7 +105,7 @@ def _with_fraction(number: float) -> bytes:
 
 
 def _write(digits: bytes, exponent: int) -> bytes:
-    """Write digits x 10^exponent."""
+    """Format `digits` x 10^`exponent` in decimal or scientific notation, as Redis does."""
     count = len(digits)
     scientific = exponent + count - 1
     if exponent >= 0 and abs(scientific) < count + _PLAIN_ZEROS:

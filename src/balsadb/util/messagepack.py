@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 NESTING_MAX: Final = 32
-"""Maximum nesting depth of arrays and maps, and part of the format. We write only a few levels."""
+"""Maximum nesting depth of arrays and maps. It is part of the format; BalsaDB writes only a few levels."""
 
 _T = TypeVar("_T")
 
@@ -46,8 +46,9 @@ _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xC7: 1, 0xC8: 2, 0xC9: 4, 0x
 def nests_deeply(data: bytes) -> bool:
     """Tell whether `data` nests arrays and maps deeper than `NESTING_MAX`."""
     if len(data.translate(None, _NO_CONTAINERS)) <= NESTING_MAX:
-        return False  # the common case: too few bytes could start a container
-    missing: list[int] = []  # items that each open container still lacks
+        # The common case: too few bytes look like the start of an array or map to nest that deeply.
+        return False
+    missing: list[int] = []  # for each open array or map, the number of items still to be read
     position, end = 0, len(data)
     while position < end:
         first = data[position]

@@ -1,4 +1,4 @@
-"""Reads passwords from files and variables. They are never arguments, which every local user can see.
+"""Reads passwords from files and environment variables, since any local user can see a command line.
 
 The server and the client commands read the same kind of file, so this is in `util`.
 """

@@ -16,12 +16,12 @@ from typing import Final
 from balsadb.errors import UsageError
 
 TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
-"""A larger file was named by mistake; the CAs that a system trusts take a quarter of a megabyte."""
+"""Maximum file size. A larger file is probably the wrong one: a system's CA bundle has only 250 KB."""
 
 MARK: Final = codecs.BOM_UTF8
 """The UTF-8 byte order mark, which Windows editors and shells prepend."""
 _OTHER_BOMS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose BOM is a prefix of this one
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # listed before UTF-16 LE, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -29,7 +29,7 @@ _OTHER_BOMS: Final = (
 
 
 def read_text(path: str, what: str) -> bytes:
-    """Return what a file says, in UTF-8 and without a byte-order mark.
+    """Return a file's text, in UTF-8 and without a byte-order mark.
 
     `what` names the setting in the message of the UsageError for an unreadable file.
     """
@@ -38,7 +38,7 @@ def read_text(path: str, what: str) -> bytes:
 
 
 def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda _: None) -> bytes:
-    """Return the bytes of a private file, for `plain`. Raises UsageError.
+    """Check a secret file's permissions, and return its undecoded bytes. Raises UsageError.
 
     `caution` is called with a warning if the file is group-readable; see `check_private`.
     """
@@ -53,7 +53,7 @@ def plain(data: bytes) -> bytes:
     """Convert `data` to UTF-8 without a BOM. Data that has no BOM is returned unchanged."""
     for mark, encoding in _OTHER_BOMS:
         if data.startswith(mark):
-            with contextlib.suppress(UnicodeError):  # random bytes may only look like a BOM
+            with contextlib.suppress(UnicodeError):  # binary data may start with a BOM by chance
                 return data[len(mark) :].decode(encoding).encode()
     return data.removeprefix(MARK)
 
@@ -89,9 +89,9 @@ def plain_file(path: str, what: str) -> Iterator[str]:
     if text == data and os.path.isfile(path):
         yield path
         return
-    from tempfile import mkstemp  # it takes a while to import, and is hardly ever needed
+    from tempfile import mkstemp  # imported late: the import is slow and rarely needed
 
-    handle, name = mkstemp()  # readable by its owner only
+    handle, name = mkstemp()  # only the owner can read the temporary file
     try:
         with open(handle, "wb") as copy:
             copy.write(text)

@@ -47,11 +47,11 @@ _WORDS: Final = {
     "UNEXPECTED_EOF_WHILE_READING": "it closed the connection in the middle of TLS",
 }
 REFUSALS: Final = frozenset(name for name in _WORDS if "_ALERT_" in name)
-"""TLS alerts with which the peer aborts a handshake, so that it has processed no application data."""
+"""TLS alerts that mean that the peer aborted the handshake and has processed no application data."""
 
 
 def describe(error: BaseException) -> str:
-    """Say in a few words why TLS failed, seen from here; "it" is the other end."""
+    """Describe a TLS failure in a few words. In the returned text, "it" means the peer."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is refused: {error.verify_message.rstrip('.')}"
     if isinstance(error, ssl.SSLError):
@@ -73,7 +73,8 @@ def is_spoken_at(host: str, port: int, seconds: float) -> bool:
     except ssl.SSLCertVerificationError:
         return True
     except ssl.SSLError as error:
-        return error.reason in REFUSALS  # it rejected our version or our lack of a certificate
+        # A TLS alert: the server rejected our TLS version or requires a client certificate.
+        return error.reason in REFUSALS
     except OSError:
         return False
     return True

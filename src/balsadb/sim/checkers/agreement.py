@@ -15,8 +15,9 @@ class StateMachineSafety:
         self.entries: dict[Index, tuple[Term, int]] = {}
         """Term and checksum of the content of every applied entry."""
         self.known: dict[Index, Term] = {}
-        """For each entry, the lowest term in which a server applied it. It was committed in that term or
-        earlier.
+        """For each index, the lowest current term that a server had while applying it.
+
+        The entry was committed in that term or earlier.
         """
         self.newest: Index = 0
         """Greatest index that any server has applied."""

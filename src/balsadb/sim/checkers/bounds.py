@@ -1,6 +1,6 @@
 """Bounded memory: a node's uncommitted proposals and pending reads stay within their limits (rules B1, R4).
 
-The checker counts them itself, because the node's own counters may be what is wrong.
+The checker counts proposals and reads itself, because the node's own counters may be what is wrong.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def check_bounds(node: Node) -> None:
 
 
 def _check_proposals(core: Core) -> None:
-    """Count a leader's own proposals that are not yet committed, durable and applied."""
+    """Check the size of the leader's own proposals that are not yet committed, durable and applied."""
     log, most = core.log, core.options.uncommitted_bytes_max
     floor = min(log.commit_index, log.durable_index, log.applied_index)
     sizes = [
@@ -38,8 +38,8 @@ def _check_proposals(core: Core) -> None:
         for entry in log.entries[max(floor + 1 - log.cache_first, 0) :]
         if entry.term == core.term and entry.kind is EntryKind.COMMANDS
     ]
-    # A single proposal is always admitted. The newest one was admitted by its payload size, without the entry
-    # header.
+    # The leader accepts a single proposal of any size. It checks a new proposal's size without the entry
+    # header, so the total may exceed the limit by one header.
     if len(sizes) > 1 and sum(sizes) > most + ENTRY_OVERHEAD_BYTES:
         what = f"server {core.id} holds {sum(sizes)} bytes of uncommitted proposals and may hold {most}"
         raise SafetyViolation("bounds", what, servers=(core.id,))

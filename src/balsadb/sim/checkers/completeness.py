@@ -1,8 +1,8 @@
 """Leader completeness: a new leader has all entries committed in earlier terms (Raft paper, Figure 3).
 
-An entry that a server applied during some term was committed in that term or earlier. The entry's own term is
-no such bound: a later leader may commit an entry of an earlier one, and the leader of a term in between need
-not have it.
+An entry that a server applied during some term was committed in that term or earlier. The entry's own term
+does not tell when it was committed: an entry of term 2 may be committed only in term 4, and the leader of
+term 3 need not have it.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ def check_new_leader(
 
     `known` maps each index to the lowest term in which a server applied it.
     """
-    # A candidate may get its last vote when a later term has already committed more.
+    # Skip entries that may have been committed in this leader's term or later: a candidate can receive its
+    # last vote after a leader of a later term has committed more entries.
     while newest and known[newest] >= node.term:
         newest -= 1
     if newest <= node.log.base_index:
-        return  # compacted into the state, which the digest checker covers
+        return  # the entry is compacted; `EqualDigests` checks the state that includes it
     term = applied[newest][0]
     if node.last_index < newest or node.log.term_at(newest) != term:
         raise SafetyViolation(

@@ -33,9 +33,7 @@ class Durability:
             book[index] = term
 
     def in_doubt(self, node: NodeId, first: Index) -> None:
-        """Record that a server crashed during a write of the entries from `first` on (0 if it had no
-        entries).
-        """
+        """Record that a server crashed while writing the entries from `first` on; 0 means no entries."""
         if first:
             self._in_doubt[node] = first
 
@@ -58,15 +56,11 @@ class Durability:
         self.synced(node, entries)
 
     def covered(self, node: NodeId, index: Index) -> None:
-        """Record that a server's durable checkpoint reaches `index`, so its log may be compacted up
-        to there.
-        """
+        """Record that a server's durable checkpoint includes the entries up to `index`."""
         self._covered[node] = max(index, self._covered.get(node, 0))
 
     def replaced(self, node: NodeId, index: Index) -> None:
-        """Record that a server installed a snapshot that conflicts with its log, which is discarded (rule
-        C4).
-        """
+        """Record that a server discarded its log for a conflicting snapshot at `index` (rule C4)."""
         book = self._on_disk.get(node, {})
         for behind in [held for held in book if held > index]:
             del book[behind]

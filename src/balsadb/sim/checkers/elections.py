@@ -1,7 +1,7 @@
 """Election safety: there is at most one leader per term (Raft paper, Figure 3), over the whole run.
 
-Nor may a server lead the same term twice: after forgetting that it led, it would write different entries in
-that term.
+A server also must not become the leader twice in one term, as after a restart: it could then write different
+entries with the same index and term.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ class ElectionSafety:
         self._leading: dict[NodeId, Term] = {}
 
     def began(self, node: NodeId, term: Term) -> bool:
-        """Record that a server considers itself the leader, and return whether that is new."""
+        """Record that a server considers itself the leader of `term`. Return True the first time."""
         if self._leading.get(node) == term:
             return False
         if (known := self._leaders.get(term)) is not None:

@@ -13,7 +13,7 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
 
 SEPARATOR = b","
-"""Ends every appended value."""
+"""The byte that ends every appended value."""
 
 
 def check_ledger(

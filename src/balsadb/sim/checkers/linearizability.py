@@ -41,7 +41,7 @@ class Verdict(Enum):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """The verdict on one key."""
+    """The result of the linearizability check for one key."""
 
     verdict: Verdict
     key: bytes = b""
@@ -104,7 +104,8 @@ class _Search:
         Two heuristics find a linearization sooner. Operations whose effect no read observed are rarely
         needed, and each one multiplies the number of orders, so orders with none of them are tried first,
         then with a few, then with all. And pipelined operations almost always take effect in the order sent,
-        although linearizability does not require it, so these far fewer orders are tried before all others.
+        although linearizability does not require it, so orders that keep each client's sending order are
+        tried first.
         """
         if self._seen is None:
             return Verdict.VIOLATION
@@ -161,10 +162,11 @@ class _Search:
     def _is_new(
         self, visited: dict[tuple[int, bytes | None], list[int]], happened: int, value: bytes | None
     ) -> bool:
-        """Record a search state. Return False if one that dominates it was already tried.
+        """Record a search state. Return False if an equal or more general state was already tried.
 
-        Operations without a reply need not take effect. So if two states differ only in those, the one that
-        has applied a subset of them can reach everything that the other can.
+        Operations without a reply need not take effect. So if two states differ only in which of these
+        operations they have applied, the one that has applied a subset can reach everything that the other
+        can.
         """
         unanswered = happened & ~self._all
         tried = visited.setdefault((happened & self._all, value), [])
@@ -216,7 +218,7 @@ class _Search:
         return twins
 
     def _blur(self, value: bytes | None) -> bytes | None:
-        """Reduce a value to its length if it is no prefix of any read, so that such search states merge."""
+        """Replace a value by filler of the same length if no read starts with it, so that states merge."""
         if value is None or self._filler is None:
             return value
         nearest = bisect_left(self._reads, value)
@@ -225,18 +227,16 @@ class _Search:
         return self._filler * len(value)
 
     def _limit(self, oldest: int) -> float:
-        """Return the time of the next pending return. No operation called after it may be
-        linearized first.
-        """
+        """Return the earliest return time of an unapplied operation. Later calls can't be applied yet."""
         return self._returned(self._by_return[oldest]) if oldest < len(self._by_return) else float("inf")
 
     def _advance(
         self, happened: int, value: bytes | None, oldest: int, first: int
     ) -> tuple[int, bytes | None, int, int]:
-        """Greedily apply all enabled operations that leave the value unchanged, which never rules out a
-        solution.
+        """Apply every eligible operation that leaves the value unchanged; that never rules out a solution.
 
-        `oldest` indexes `_by_return` and `first` indexes `_by_call`. All operations before them are applied.
+        `oldest` and `first` are positions in `_by_return` and `_by_call` before which all operations are
+        applied.
         """
         operations, by_call, by_return = self._operations, self._by_call, self._by_return
         while True:
@@ -262,7 +262,7 @@ class _Search:
 
 
 def _filler(operations: Sequence[Operation]) -> bytes | None:
-    """Return a byte that occurs nowhere in the history, or None when all do."""
+    """Return a byte value that occurs in no argument or result; None if all 256 occur."""
     used = set[int]()
     for operation in operations:
         used.update(operation.argument)
@@ -281,7 +281,8 @@ def _states_seen(operations: Sequence[Operation], reads: Sequence[bytes]) -> dic
     """Infer from the reads which value each append must have produced.
 
     If a read contains a unique appended value, then the key's value right after that append was the read's
-    prefix that ends with it. Returns None if the reads contradict each other, which no order can explain.
+    result up to and including the appended value. Returns None if the reads contradict each other, which no
+    order can explain.
     """
     unique = _unique([op.argument for op in operations if op.action in (Action.APPEND, Action.PUT)])
     seen: dict[int, bytes] = {}

@@ -18,7 +18,7 @@ from balsadb.sim.checkers.matching import LogMatching
 
 
 class LogChecker:
-    """Watches all servers of a run."""
+    """Runs the checkers of Raft's log invariants on all servers of a run."""
 
     def __init__(self) -> None:
         self._elections = ElectionSafety()
@@ -56,7 +56,5 @@ class LogChecker:
         self._matching.written(node, entries)
 
     def acknowledged(self, index: Index, in_force: Sequence[Configuration]) -> None:
-        """Check the durability of `index`, the last entry applied to the state from which a client was
-        answered.
-        """
+        """Check that entry `index` is durable on a quorum, when a client may have seen its effects."""
         self._durability.acknowledged(index, self._agreement.entries[index][0], in_force)

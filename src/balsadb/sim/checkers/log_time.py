@@ -1,9 +1,10 @@
 """Log time follows elapsed time despite wall clock jumps, so nothing expires early or late (rule S6).
 
 All simulated servers share one monotonic clock, so the log times of different leaders can be compared. A
-leader may slew log time by a thousandth of the elapsed time, or change it freely while nothing has an expiry
-time. A new leader must continue from the log time of an earlier one. Only if a running server has heard from
-no leader since its start may the wall clock have to be trusted; such a jump ends the checks of new leaders.
+leader may adjust log time by a thousandth of the elapsed time, or freely while no key or session has an
+expiry time. A new leader must continue from an earlier leader's log time. The exception is when some running
+server has heard from no leader since it started: the new leader may then have to use its wall clock. After
+such a jump, new leaders are no longer checked.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from balsadb.sim.failures import SafetyViolation
 EARLY_MS_MAX = 50
 """How far log time may jump ahead with a new leader."""
 LATE_MS_MAX = 10_000
-"""How far log time may fall back with a new leader: heartbeats may be delayed, or their receiver paused."""
+"""How far log time may go back with a new leader, whose last heartbeat may have been delivered late."""
 
 
 class LogTime:
@@ -28,11 +29,12 @@ class LogTime:
 
     def __init__(self) -> None:
         self._leaders: dict[tuple[Term, NodeId], tuple[int, Millis] | None] = {}
-        """For each leader, its offset and the time when something first had an expiry time; None while
-        nothing has.
+        """For each leader, the baseline for measuring drift: a log time offset, and when it was observed.
+
+        It is None while nothing has an expiry time, because the leader may then change log time freely.
         """
         self._offsets: set[int] = set()
-        """All offsets that leaders have had."""
+        """Every offset between log time and the monotonic clock that a leader has had."""
         self._judging = True
 
     def look(self, replica: Replica, now_ms: Millis, running: Callable[[], Iterable[Core]]) -> None:

@@ -12,7 +12,7 @@ from balsadb.sim.history import Action
 
 
 class OrderChecker:
-    """Watches one connection."""
+    """Checks the order of operations on one connection."""
 
     def __init__(self, only_appends: bool) -> None:
         self._only_appends = only_appends

@@ -19,7 +19,7 @@ from balsadb.sim.checkers.linearizability import Verdict, check_key
 from balsadb.sim.history import Action, Operation
 
 STEPS_MAX = 5_000
-"""Step limit of each search. A reduction is kept only if its violation is found this quickly."""
+"""Step limit of each linearizability search. A reduction is kept only if it still fails within the limit."""
 
 
 def explain(operations: Sequence[Operation]) -> list[str]:
@@ -60,7 +60,8 @@ def _weaker(operation: Operation | None) -> Operation | None:
 def shortest_prefix(operations: Sequence[Operation]) -> list[Operation]:
     """Return the history up to the first answer that can't be explained."""
     ends = sorted(operation.returned for operation in operations if operation.returned is not None)
-    low, high = 0, len(ends)  # binary search: every extension of a violating prefix violates too
+    # Binary search works because every extension of a non-linearizable prefix is non-linearizable too.
+    low, high = 0, len(ends)
     while low < high:
         middle = (low + high) // 2
         if _is_wrong(_until(operations, ends[middle])):

@@ -29,7 +29,7 @@ Effect: TypeAlias = tuple[bytes, bytes]
 
 
 _COUNTS = {EXEC: 1, ONCE_EXEC: 4}
-"""The position of the command count in each kind of transaction header."""
+"""For each command that starts a transaction in the log, the position of its command count argument."""
 
 
 class AppliedOrder:
@@ -39,9 +39,7 @@ class AppliedOrder:
         self._applied: dict[Index, tuple[bytes, list[int], Outcome]] = {}
 
     def applied(self, index: Index, payload: bytes, slots: list[int], outcome: Outcome) -> None:
-        """Record an entry's outcome. Its replies include those of reads placed before the commands at
-        `slots`.
-        """
+        """Record an entry's outcome. `slots` are the positions of local slots, which also have replies."""
         if index not in self._applied and outcome.ran:
             self._applied[index] = payload, slots, outcome
 
@@ -104,17 +102,22 @@ def _writes(operations: Sequence[Operation], order: Iterable[Effect]) -> list[Op
 def _place(
     reads: Sequence[Operation], states: list[bytes | None], called: list[float], returned: list[float]
 ) -> bool:
-    """Return whether every read fits between the writes. `called[n]` is the latest call of writes 0 to n."""
+    """Return whether each read can be placed between the writes, consistent with its result and real time.
+
+    `states[n]` is the value after n writes, and `called[n]` is the latest call time among writes 0 to n.
+    """
     seen_at: dict[object, list[int]] = defaultdict(list)
     for place, state in enumerate(states):
         seen_at[state].append(place)
-    earliest = [*accumulate(reversed(returned), min)][::-1]  # minimum return time from each write on
+    # `earliest[n]` is the earliest return time among write n and all later writes.
+    earliest = [*accumulate(reversed(returned), min)][::-1]
     ended = sorted(range(len(reads)), key=lambda number: _returned(reads[number]))
     places: list[int] = []
     before = least = 0
     for read in reads:
         while before < len(ended) and _returned(reads[ended[before]]) < read.called:
-            least = max(least, places[ended[before]])  # that read returned before this one was called
+            # A read can't be placed before another read that returned before it was called.
+            least = max(least, places[ended[before]])
             before += 1
         least_here = max(least, bisect_left(earliest, read.called))
         fitting = seen_at.get(read.result, [])

@@ -33,7 +33,7 @@ def corrupt(data: bytes, rng: random.Random) -> bytes:
 
 
 def draw_hyperloglog(rng: random.Random) -> bytes:
-    """Return a HyperLogLog whose registers are random or all alike, with any cached count."""
+    """Return a dense or sparse HyperLogLog string with an arbitrary cached count; some are corrupt."""
     count = rng.choice((bytes(7) + b"\x80", rng.randbytes(8)))
     if rng.random() < 0.5:
         rank = rng.choice((0, 1, 50, 51, 52, 63, rng.randrange(64)))

@@ -49,7 +49,7 @@ _TYPED: Final = tuple(
         - {b"generic", b"scripting"}
     )
 )
-"""The command groups that have a data type, and so get keys of their own."""
+"""The command groups that belong to a data type, such as `list`. Each has its own keys."""
 _SWEEPING: Final = 0.1
 """Sampling weight of a destructive command such as FLUSHALL. The default weight is 1."""
 _ADDING: Final = 3.0
@@ -82,12 +82,10 @@ def _weight(form: Form) -> float:
 
 
 class CommandGenerator:
-    """Generates random calls. Each instance favours a few groups, so that commands often hit the
-    same keys.
-    """
+    """Generates random calls. Each instance favours a few command groups, so that calls often share keys."""
 
     def __init__(self, rng: random.Random, databases: tuple[int, ...], *, confined: bool = False) -> None:
-        """With `confined`, calls are small and fast, and touch only keys in these databases."""
+        """With `confined`, calls are small and fast, and touch only keys in `databases`."""
         self._rng = rng
         self._confined = confined
         self._widths = (1, 1, 1, 1, 2, 2, 3, 10, *((70,) if confined else (70, 300)))
@@ -102,7 +100,7 @@ class CommandGenerator:
         self._sessions: list[bytes] = []
         self._sequence = 0
         self._libraries: list[bytes] = []
-        """Payloads of FUNCTION DUMP."""
+        """The payloads that FUNCTION DUMP has returned, for use in FUNCTION RESTORE."""
         self._digest_index = b"0"
         self._remedies: list[list[bytes]] = []
 
@@ -141,7 +139,7 @@ class CommandGenerator:
         return argv if self._confined or rng.random() >= _MISFITS else self._disordered(argv)
 
     def remedies(self) -> list[list[bytes]]:
-        """Return and clear the calls that create what failed calls were missing, such as a consumer group."""
+        """Return and clear the queued calls that fix earlier errors, such as XGROUP CREATE after NOGROUP."""
         remedies, self._remedies = self._remedies, []
         return remedies
 
@@ -251,7 +249,7 @@ class CommandGenerator:
         return [self._sessions[-1], b"%d" % self._sequence, b"%d" % max(1, self._sequence - 8)]
 
     def transaction(self) -> list[list[bytes]]:
-        """Return a transaction in its log form. Some watch a key, and some run in a session."""
+        """Return a transaction as it is logged: a header, then the commands. Some use WATCH or a session."""
         rng = self._rng
         calls = [self.call() for _ in range(rng.choice((1, 1, 2, 5)))]
         calls = [self.in_script(argv) if rng.random() < 0.15 else argv for argv in calls]
@@ -278,7 +276,7 @@ class CommandGenerator:
                 self._digest_index = b"%d" % index
 
     def _remedy(self, argv: Sequence[bytes], refusal: ErrorReply) -> None:
-        """Queue a call that creates what a failed call was missing, so that later calls get further."""
+        """Queue a call that removes the cause of an error reply, so that later calls can succeed."""
         command, text = COMMANDS.get(argv[0]), refusal.text
         keys = [argv[place] for place in key_places(command.specs, argv)] if command else []
         if refusal == SESSION_EXPIRED:

@@ -16,7 +16,7 @@ AROUND: Final = (
     b"redis.call(unpack(ARGV)) return {redis.pcall(unpack(ARGV)), os.clock() * 5000000}",
     b"redis.pcall(unpack(ARGV)) error('behind the command')",
 )
-"""Scripts that run the command in ARGV. One returns its step count, on which all nodes must agree."""
+"""Scripts that run the command in ARGV. One also returns `os.clock()`, which must be equal on all nodes."""
 LIBRARIES: Final = tuple(
     b"#!lua name=%b\n" % name
     + b"local function run(keys, args) return redis.call(unpack(args)) end\n"
@@ -38,7 +38,7 @@ _RECURSIONS: Final = (
     "(string.gsub('x', '.', function() return f(n - 1) end))",
     "table.sort({1, 2}, function() if n > 0 then local m = n - 1 n = 0 f(m) end end)",
 )
-"""Expressions through which `f(n)` recurses into `f(n - 1)`."""
+"""Lua expressions by which `f(n)` calls `f(n - 1)`: directly, or through a metamethod or library function."""
 _NESTINGS: Final = (
     "local t = setmetatable({}, {__call = function(self, n) return n > 0 and 1 + self(n - 1) or 0 end}) "
     "return t(DEPTH)",

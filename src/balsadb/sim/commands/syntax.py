@@ -17,7 +17,7 @@ from functools import cache
 from typing import Final, TypeAlias
 
 _UNITS: Final = "M | KM | FT | MI"
-"""An alternative that is nested in others without brackets. It is parsed as the placeholder `unit`."""
+"""The geo commands' choice of units, which appears unbracketed inside other choices. Parsed as `unit`."""
 
 
 @dataclass(frozen=True)
@@ -40,9 +40,7 @@ def is_placeholder(word: object) -> bool:
 
 
 def draw_words(syntax: bytes, rng: random.Random, width: int) -> list[str]:
-    """Return keywords and placeholders. Every repeatable part occurs `width` times, so parallel
-    lists match.
-    """
+    """Return a random token sequence for `syntax`. Each repeatable part occurs `width` times."""
     return _draw(_parse(syntax), rng, width)
 
 

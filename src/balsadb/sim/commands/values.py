@@ -121,8 +121,9 @@ class Values:
         return draw_hyperloglog(self._rng)
 
     def element(self, width: int = 1) -> bytes:
-        """Return one of a call's `width` elements. The smaller `width` is, the likelier it repeats an earlier
-        one.
+        """Return a random collection element for a call with `width` elements.
+
+        Elements come from a pool that grows with `width`, so that different calls often use the same ones.
         """
         rng = self._rng
         dice, number = rng.random(), rng.randrange(rng.choice((4, 8 * width)))

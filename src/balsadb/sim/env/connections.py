@@ -1,7 +1,8 @@
 """Simulated TCP: connections deliver bytes in order, but delayed and without preserving write boundaries.
 
 Data lost on a broken link is retransmitted until it gets through. A process that exits closes its
-connections. A machine that loses power sends nothing: its peer finds out on the next send or keepalive probe.
+connections. A machine that loses power sends nothing: its peer notices the loss at its next send or keepalive
+probe.
 """
 
 from __future__ import annotations
@@ -149,7 +150,8 @@ class End(asyncio.Transport):
         if data:
             other.host.call_soon(other.take, data)
         if self._closing:
-            other.host.call_soon(other.reset)  # after the data has been delivered
+            # Queued after the data, so the peer receives the data before the connection closes.
+            other.host.call_soon(other.reset)
 
     def take(self, data: bytes) -> None:
         """Pass received data to the protocol, unless it has closed the connection meanwhile."""
@@ -211,7 +213,7 @@ class Connections:
     async def call(
         self, here: NodeId, there: NodeId, accept: Callable[[], tuple[Host, asyncio.Protocol] | None]
     ) -> AsyncIterator[Line]:
-        """Connect a server to another one, as `server.peers.calls` does it."""
+        """Open a connection for a snapshot transfer between two servers, as `server.peers.calls` does."""
         reader, writer = await self.open(here, there, accept)
         try:
             line = Line(reader, writer)
@@ -259,16 +261,16 @@ class SnapshotPort(asyncio.Protocol):
         self._decoder.expect_transfer()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Create the inbox for this transfer."""
+        """Create the `Inbox`, which handles the frames of this snapshot transfer."""
         assert isinstance(transport, asyncio.Transport)
         self._inbox = _WatchedInbox(self._receiver, transport)
         self._inbox.acknowledges = self._acknowledges
 
     def data_received(self, data: bytes) -> None:
-        """Decode frames and pass them to the inbox."""
+        """Decode snapshot transfer frames and pass them to the `Inbox`."""
         for frame in self._decoder.feed(data):
             self._inbox.feed(cast(Transfer, frame))
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Tell the inbox that the connection is gone."""
+        """Tell the snapshot transfer's `Inbox` that the connection is gone."""
         self._inbox.lost()

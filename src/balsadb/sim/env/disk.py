@@ -24,9 +24,7 @@ SECTOR_BYTES = 512
 
 
 class Interrupted(BaseException):
-    """The process was killed during a file operation. Not an `Exception`, because no handler may catch a
-    kill.
-    """
+    """The process was killed during a file operation. A `BaseException`, so that no handler catches it."""
 
     def __init__(self, share: float | None = None) -> None:
         """`share` is the fraction of a write that was completed, or None for a random one."""
@@ -76,7 +74,7 @@ class Disk:
         self.failing = 0.0
         """Probability that a write or sync fails."""
         self.operations = 0
-        """The number of changes and syncs so far. Each is a point at which the process can be killed."""
+        """The number of modifying operations and syncs so far. The process can be killed at each of them."""
         self.note: Callable[[str], None] | None = None
         """Called with a description of every operation, for the trace."""
         self.before: Callable[[str, str], None] | None = None
@@ -95,11 +93,11 @@ class Disk:
     # -------------------------------------------------------------------- faults
 
     def interrupt_after(self, operations: int | None) -> None:
-        """Kill the process after `operations` more changes or syncs. None cancels that."""
+        """Kill the process after `operations` more modifying operations or syncs. None cancels the kill."""
         self._operations_left = operations
 
     def process_ended(self) -> None:
-        """Free what the kernel frees when a process ends. What was written stays readable."""
+        """Release the ended process's locks and descriptors. Its unsynced writes stay in the page cache."""
         self._locked.clear()
         self._open.clear()
         self._operations_left = None
@@ -173,9 +171,7 @@ class Disk:
         self._change([(path, None)])
 
     def sync_directory(self, path: str) -> None:
-        """Make a directory's changes durable; see `Files`. As in a journal, all older changes
-        become so too.
-        """
+        """Make a directory's changes durable, and all older directory changes too, as a journal does."""
         self.step("sync", path)
         last = max(
             (
@@ -190,7 +186,7 @@ class Disk:
         del self._journal[: last + 1]
 
     def sync(self, descriptor: int) -> None:
-        """Make an open file durable, as the kernel does in the background."""
+        """Sync the open file that has this descriptor."""
         self._open[descriptor].sync()
 
     def lock(self, path: str) -> DiskLock:
@@ -274,7 +270,7 @@ class DiskFile:
         try:
             self._disk.step("sync", self._path)
         except StorageError:
-            # The kernel reports the failure once and counts the sectors as clean from then on.
+            # As in Linux, a failed sync marks the sectors clean, although only some of them reached the disk.
             inode.flush([sector for sector in sorted(inode.dirty) if self._disk._rng.random() < 0.5])
             inode.dirty.clear()
             raise

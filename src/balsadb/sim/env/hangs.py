@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 HANG_SECONDS: Final = 10.0
-"""The timeout, in CPU time so that a busy machine causes no false alarm. The longest script needs
-far less.
+"""CPU seconds without progress that count as a hang. Even the longest Lua script needs far less.
+
+CPU time is used so that a busy machine causes no false alarm.
 """
 
 
@@ -20,7 +21,7 @@ class Hang(BaseException):
 
 @contextlib.contextmanager
 def ending_hangs(progress: Callable[[], int], seconds: float = HANG_SECONDS) -> Iterator[None]:
-    """Raise Hang if `progress` stays constant for `seconds`. It uses a signal, so only in the main thread."""
+    """Raise Hang if `progress()` is unchanged for `seconds` of CPU time. Works only in the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

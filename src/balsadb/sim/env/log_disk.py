@@ -48,7 +48,7 @@ class SimulatedLogDisk:
             if error is not None:
                 raise error
         except Exception as error:
-            stop_process(str(error))  # rule W4: a failure is final for this process
+            stop_process(str(error))  # a failed log write ends the process (rule W4)
         write, self.in_flight = self.in_flight, None
         assert write is not None
         self._done(write)

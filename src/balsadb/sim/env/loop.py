@@ -47,7 +47,7 @@ class Handle:
 
 
 class ProcessLoop:
-    """The event loop of one process. `ended` is called when it exits or is killed in a file operation."""
+    """The event loop of one process. `ended` is called when the process exits or dies in a file operation."""
 
     def __init__(
         self, scheduler: Scheduler, rng: random.Random, ended: Callable[[BaseException | None], None]
@@ -89,9 +89,7 @@ class ProcessLoop:
         self._paused = True
 
     def resume(self, buffered: Sequence[Callable[[], object]]) -> None:
-        """Resume the process. Buffered input is handled before or after the due timers, at random
-        (rule B3).
-        """
+        """Resume the process. `buffered` input runs before or after the due timers, at random (rule B3)."""
         self._paused = False
         timers, self._ready = self._ready, deque()
         if first := self._rng.random() < 0.5:
@@ -109,7 +107,8 @@ class ProcessLoop:
         self._closed = True
         jobs = [job for job, _ in self._jobs.values()]
         self.enter(self._end_tasks)
-        self._jobs = {}  # also drops jobs from `finally` blocks, which a killed process never runs
+        # Also drop the jobs that `finally` blocks just queued: a killed process would not run those blocks.
+        self._jobs = {}
         return jobs
 
     # ---------------------------------------------------------------- threads
@@ -154,12 +153,10 @@ class ProcessLoop:
     def _task_done(self, task: asyncio.Task[Any]) -> None:
         del self._tasks[task]
         if not task.cancelled() and (error := task.exception()) is not None:
-            raise error  # fail the run; a real server would only log it
+            raise error  # fail the run; a real server would only log the exception
 
     def _end_tasks(self) -> None:
-        """Close all coroutines now. The garbage collector would do it at an arbitrary time, in another
-        process.
-        """
+        """Close all coroutines now, or the garbage collector would do so while another process is running."""
         for task in self._tasks:
             if not task.done():
                 coroutine = task.get_coro()
@@ -257,7 +254,9 @@ def _settle(future: asyncio.Future[Any], result: Any, error: Exception | None) -
         future.set_result(result)
     else:
         future.set_exception(error)
-        future.exception()  # marks it as retrieved, so asyncio does not warn if the process dies first
+        # Mark the exception as retrieved, so that asyncio does not warn if the process dies before awaiting
+        # it.
+        future.exception()
 
 
 def _leave(status: int) -> NoReturn:

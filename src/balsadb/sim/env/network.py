@@ -1,7 +1,7 @@
 """The simulated network between the nodes.
 
 It is deliberately worse than TCP: individual messages are lost, duplicated, delayed and reordered. The Raft
-core must tolerate that, and dropped and reopened connections have the same effect in the end.
+core must tolerate that, because reconnects can have the same effects on a real network.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from balsadb.sim.faults import FaultPlan
 HEALTHY_US_MAX = 1_000
 """Longest delay on a healthy link."""
 STRAGGLE_US_MAX = 1_000_000
-"""Maximum extra delay of a straggling message."""
+"""Maximum extra delay of a message that is held back so that it arrives out of order."""
 
 
 class Network:
@@ -39,7 +39,7 @@ class Network:
         self.healthy = False
         """True in the liveness phase, when messages are no longer lost, duplicated or held back."""
         self._arrivals: dict[tuple[NodeId, NodeId], int] = {}
-        """The arrival time of the latest message on each healthy link, which keeps the link in order."""
+        """For each link, the arrival time of its latest message, used to keep a healthy link in order."""
         self.sent = 0
         self.lost = 0
 

@@ -8,11 +8,11 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 _NUMBER_BITS: Final = 34
-"""Bits for an event's sequence number. No run has more events than fit."""
+"""Bits reserved for an event's sequence number in its heap key, which is enough for any run."""
 
 
 def draw_below(rng: random.Random, bound: int) -> int:
-    """A faster `rng.randrange(bound)` with the same result. Most events need a random delay."""
+    """Return the same as `rng.randrange(bound)`, but faster: almost every event needs a random delay."""
     bits = bound.bit_length()
     while (drawn := rng.getrandbits(bits)) >= bound:
         pass
@@ -20,9 +20,7 @@ def draw_below(rng: random.Random, bound: int) -> int:
 
 
 class Scheduler:
-    """Runs callbacks in order of simulated time, and those with equal times in the order they were
-    scheduled.
-    """
+    """Runs callbacks in order of simulated time. Ties run in the order in which they were scheduled."""
 
     def __init__(self) -> None:
         self.now_us = 0
@@ -40,8 +38,9 @@ class Scheduler:
         return self.now_us // 1000
 
     def after(self, delay_us: int, callback: Callable[..., None], *arguments: Any) -> None:
-        """Run `callback` in `delay_us` microseconds. There is no cancelling: a stale callback must do
-        nothing.
+        """Run `callback` in `delay_us` microseconds.
+
+        There is no cancelling, so the callback must check whether it is still wanted.
         """
         self._scheduled += 1
         place = (self.now_us + max(0, delay_us)) << _NUMBER_BITS | self._scheduled

@@ -92,7 +92,7 @@ class SimulatedIncoming(Incoming):
         self._state.disk.step("sync", "incoming")
         self._received.unsynced.discard(name)
         if name not in self._received.files:
-            raise FileNotFoundError(name)  # a newer transfer has replaced this one
+            raise FileNotFoundError(name)  # a newer transfer has discarded this transfer's files
         return _describe(name, bytes(self._received.files[name]))
 
     def _move(self, path: str) -> None:

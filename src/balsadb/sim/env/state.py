@@ -76,7 +76,7 @@ class SimulatedState:
         self.disk = disk
         self.rng = rng
         self.states = {FIRST: MemoryBackend()}
-        """All stores by name, including those that are not current yet or no longer."""
+        """All state stores by name: the current one, replaced ones, and snapshots not yet switched to."""
         self.installed: Index = 0
         """The index of the snapshot from which the current store was installed; 0 if it was built locally."""
         self.unsynced: set[str] = set()
@@ -138,7 +138,7 @@ class SimulatedState:
         self.states = {self._current: self.base}
 
     def lose(self) -> None:
-        """Forget everything, as when the directory was removed."""
+        """Delete all state stores, as if the state directory had been removed."""
         self.states, self._current, self.installed = {FIRST: MemoryBackend()}, FIRST, 0
 
     def power_loss(self) -> None:

@@ -22,9 +22,9 @@ from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.visitor import Visitor
 
 DATABASES: Final = (5, 6)
-"""The client works in the first database, and moves or copies keys to both."""
+"""The two databases of this workload. The client selects the first; MOVE and COPY may target either."""
 PAUSE_US_MAX: Final = 150_000
-"""Maximum think time before a request that does not follow a write. It keeps this workload cheap."""
+"""Maximum think time between requests. It is long, so that this workload takes little CPU time."""
 WAIT_US_MAX: Final = 200_000
 """A blocking command is abandoned after this long."""
 
@@ -92,7 +92,7 @@ class AnyCommandClient(Visitor):
             self.begin()
 
     def judge(self, request: Request) -> None:
-        """Compare a read's reply with the reference model's, if that is at the same applied index."""
+        """Compare a read's reply with the reference model's, if the model is at the read's log index."""
         self.answers += 1
         reference, reads = self._world.reference, request.kind is RequestKind.READ
         argv, [reply] = request.commands[0][4 * reads :], request.replies or [None]

@@ -1,8 +1,9 @@
 """A workload that writes, deletes and flushes keys in bulk, and uses WATCH on some of them.
 
-It flushes all databases, so its runs have no clients that record a history. It sticks to one server, which is
-then the only one to propose writes. States are compared with the reference model as in every run. WATCH is
-checked directly: a transaction that executes must find the value that its key had when it was watched.
+It flushes all databases, so its runs have no clients that record a history for the linearizability check.
+Each client sticks to one server, so that the other servers may propose no writes at all. States are compared
+with the reference model as in every run. WATCH is checked directly: a transaction that executes must find the
+value that its key had when it was watched.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SIZES: Final = (3, 3, 30, 30, 100, 300)
 BURST: Final = EXPIRED_PER_ENTRY_MAX + 50
 """The number of keys that expire together in a burst: more than a single log entry removes."""
 BURSTS: Final = 0.12
-"""Probability that a write sets up such a burst of expiring keys."""
+"""Probability that a write sets `BURST` keys that expire at the same time."""
 TTLS_MS: Final = (b"80", b"200", b"5000")
 WATCHED: Final = (1, 8)
 """Choices for the number of transactions that reuse one WATCH, unless the key changes first."""
@@ -50,7 +51,7 @@ class BulkClient(Visitor):
         )
 
     def draw(self) -> Request:
-        """Return the next step of a WATCH, or a write of many keys."""
+        """Return the next queued WATCH request or watched transaction, or else a write of many keys."""
         if self._next:
             return self._next.popleft()
         rng = self._rng
@@ -78,7 +79,7 @@ class BulkClient(Visitor):
         return Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
 
     def judge(self, request: Request) -> None:
-        """Record the version of a watched key, or check the value that a transaction found in it."""
+        """Record a watched key's version and value, or check that a transaction read that same value."""
         replies = request.replies or []
         if request.kind is RequestKind.READ:
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):

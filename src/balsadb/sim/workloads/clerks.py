@@ -1,7 +1,8 @@
-"""A workload of applications that use the real Clerk core, over simulated TCP to a minimal client port.
+"""A workload of applications that use the production `ClerkCore` over simulated TCP.
 
-The port has no users, transactions or limits. It parses requests and sends their replies in order. The
-results that the Clerk's callers get are recorded in the history.
+They connect to a minimal stand-in for the server's client port, which has no ACLs, transactions or limits: it
+only parses requests and sends the replies in order. The results that the applications get are recorded in the
+history for the linearizability check.
 """
 
 from __future__ import annotations
@@ -35,14 +36,14 @@ CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
 LINGER_US_MAX = 300_000
-"""Data may still reach the core for this long after it has closed a connection, as with a real frontend."""
+"""Maximum time for which `ClerkCore` may still get data from a connection that it has asked to close."""
 OPTIONS = ClerkOptions(
     connect_timeout=0.3, answer_timeout=0.5, backoff_max=0.2, leader_interval=1.0, session_ttl=1.5
 )
 
 
 class Accepting(Protocol):
-    """A `sim.server.Server`, as a Clerk reaches it."""
+    """The part of a `sim.server.Server` that a Clerk connects to."""
 
     def accept_client(self) -> tuple[Host, asyncio.Protocol] | None: ...
 
@@ -170,7 +171,8 @@ class ClerkClient:
         if isinstance(error, OutcomeUnknown) or (isinstance(error, ReplyLost) and action is Action.APPEND):
             returned = None
         elif error is not None and not isinstance(error, ReplyLost):
-            return  # definitely not executed; if it was, the ledger finds an unknown value
+            # The write was definitely refused; if it ran anyway, `check_ledger` finds its unexpected value.
+            return
         elif isinstance(reply, _RESULTS.get(action, ())):
             result = reply
         elif action is not Action.PUT or not (error or reply == OK):
@@ -265,7 +267,7 @@ class ClientPort(asyncio.Protocol):
         return encode_reply([[0, 16_383, *members]], False)
 
     def answered(self, request: Request) -> None:
-        """Send the replies that a completed request makes ready."""
+        """Handle a completed request: send all replies that are now ready, in order."""
         self._answer()
 
     def _answer(self) -> None:

@@ -1,8 +1,8 @@
 """The basic workload: clients that read and write strings at one server at a time, and record a history.
 
 A client sends one operation or a short pipeline, and moves to another server when its own dies. All values
-are unique. A reply completes an operation in the history, a definite error omits it, and `-UNKNOWN` or no
-reply at all leaves its outcome unknown.
+are unique. A successful operation is recorded in the history with its reply. One that was definitely not
+executed is left out. After `-UNKNOWN` or no reply, a write is recorded with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Client:
         self._rng = rng
         self._keys = keys
         self._rewrites = rewrites
-        """True when keys are also put and deleted, so that appends start from changing values."""
+        """True if the clients also SET and DEL the keys, instead of only appending to them."""
         self._server: NodeId = 0
         self._boot = 0
         self._order = ConnectionOrder(self)
@@ -72,9 +72,7 @@ class Client:
             self._submit(self._draw())
 
     def _connect(self) -> bool:
-        """Keep the current server, or pick another if it is gone (or at random). Return False if
-        none is up.
-        """
+        """Stay with the current server, or switch if it is gone or by chance. Return False if none is up."""
         server = self._world.servers.get(self._server)
         if (
             server is None
@@ -169,7 +167,8 @@ class Client:
     def _note(self, action: Action, key: bytes, argument: bytes, reply: Reply, called: float) -> None:
         if isinstance(reply, ErrorReply):
             if reply.text.startswith(DEFINITE):
-                self.refused += 1  # not executed; if it was, the ledger finds an unknown value
+                # The command was refused; if it ran anyway, `check_ledger` finds its unexpected value.
+                self.refused += 1
             elif reply.text.startswith(b"UNKNOWN"):
                 self._open(action, key, argument, called)
             else:
@@ -205,6 +204,6 @@ _COMMANDS = {
     Action.GET: lambda key, argument: [b"GET", key],
     Action.PUT: lambda key, argument: [b"SET", key, argument],
     Action.APPEND: lambda key, argument: [b"APPEND", key, argument],
-    # The second key never exists. It identifies the operation in the log.
+    # DEL's second key never exists. It is a unique tag by which the operation is found in the log.
     Action.DELETE: lambda key, argument: [b"DEL", key, argument],
 }

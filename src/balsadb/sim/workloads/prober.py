@@ -17,7 +17,7 @@ UNDONE = b"ERR internal error"
 
 
 class Prober(Visitor):
-    """Appends unique values. Acknowledged ones must persist, and rolled-back ones must not."""
+    """A client that appends unique values. Acknowledged ones must persist, and rolled-back ones must not."""
 
     def __init__(
         self, world: WorldView, number: int, rng: random.Random, raises: float, drifts: float

@@ -2,10 +2,10 @@
 
 A client numbers its writes and resends each until it is answered, to another server after every error,
 timeout or broken connection, so several copies of a write can be in flight at once. It also deliberately
-sends late duplicates of answered writes, even to sessions that have ended. The ledger checks that an
+sends late duplicates of answered writes, even to sessions that have ended. `checkers.ledger` checks that an
 acknowledged write ran exactly once and any other at most once, and a duplicate's reply must equal the first.
-The client always uses the same nonce: if that gave it the same session id again, duplicates from an earlier
-session could run.
+The client passes the same nonce to every SESSION OPEN and must get a new session id each time, or else
+duplicates from an earlier session could run.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ class _Call:
         self.session = session
         self.sequence = sequence
         self.operations = operations
-        """(action, key, argument); empty for an OPEN and a CLOSE."""
+        """The (action, key, argument) of each write; empty for SESSION OPEN and SESSION CLOSE."""
         self.called = called
         self.copies: list[list[list[bytes]]] = []
-        """The exact commands of each attempt, with the acknowledgement number of that time."""
+        """The exact commands of each attempt, including the ONCE acknowledgement number sent with it."""
         self.open = False
-        """True if an unanswered attempt has run or may still run."""
+        """True if an attempt ended with an unknown outcome, so that it may have run or may still run."""
         self.settled = False
         """True when the client has stopped waiting."""
         self.reply: Reply = None
@@ -111,13 +111,13 @@ class SessionClient:
         key = rng.choice(self._keys)
         if self._rewrites and dice < 0.1:
             return [(Action.PUT, key, self._value())]
-        if dice < 0.3:  # a transaction
+        if dice < 0.3:  # several appends, sent as one transaction
             return [(Action.APPEND, key, self._value()) for key in self._keys[:2]]
         return [(Action.APPEND, key, self._value())]
 
     def _value(self) -> bytes:
         self._serial += 1
-        # The colon keeps a basic client's values, which have a dot there, from being suffixes of these.
+        # `clients.Client` uses a dot instead of the colon, so its values can't be suffixes of these.
         return b"%d:%d," % (self.number, self._serial)
 
     def _start(self, call: _Call) -> None:
@@ -183,7 +183,7 @@ class SessionClient:
         if isinstance(reply, ErrorReply):
             self._refused(call, reply)
         elif call.settled:
-            # An abandoned call may be answered later. It has no first reply to compare with.
+            # A duplicate's reply must equal the first reply. An abandoned call has no first reply to compare.
             if call.operations and call.reply is not None and reply != call.reply:
                 self._complain(call, f"was answered {call.reply!r} first and {reply!r} now")
         else:
@@ -224,7 +224,8 @@ class SessionClient:
                 self._over(call.session)
                 self._give_up(call)
         elif refusal != SEQUENCE_BELOW or not call.settled:
-            # SEQUENCE_BELOW is wrong too for a pending call: the client acknowledges only settled ones.
+            # SEQUENCE_BELOW is expected only for a late duplicate, because the client never acknowledges a
+            # sequence number that it is still waiting for.
             self._complain(call, f"was answered {refusal.text!r}")
 
     def _over(self, session: bytes) -> None:
@@ -232,9 +233,7 @@ class SessionClient:
             self._session = b""
 
     def _give_up(self, call: _Call) -> None:
-        """Abandon a call whose session has ended. It definitely failed only if no attempt is in doubt (rule
-        S3).
-        """
+        """Abandon a call whose session has ended. Its outcome is unknown if any attempt's is (rule S3)."""
         if call.open or any(other is call for other, _ in self._requests.values()):
             for action, key, argument in call.operations:
                 self.history.append(Operation(self.number, action, key, argument, None, call.called, None))

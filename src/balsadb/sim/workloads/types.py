@@ -27,7 +27,7 @@ WORDS: Final = {
     "ms": (b"1", b"50", b"400", b"3000"),
     "index": (b"0", b"1", b"-1", b"40"),
 }
-"""The values for each lower-case placeholder in the templates. A trailing `*` means many of them."""
+"""The values for each lower-case placeholder in the command templates. `member*` expands to many members."""
 MANY: Final = (1, 3, 60)
 FITTING: Final = {
     ord("H"): b"h",
@@ -169,7 +169,7 @@ class TypesClient(Visitor):
     # ------------------------------------------------------------------- answers
 
     def judge(self, request: Request) -> None:
-        """Compare a read's reply with the reference model's, if that is at the same applied index."""
+        """Compare a read's reply with the reference model's, if the model is at the read's log index."""
         reference = self._world.reference
         [reply] = request.replies or [None]
         if request.kind is RequestKind.READ and reference.applied_index == request.seen_index:

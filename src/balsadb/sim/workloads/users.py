@@ -1,7 +1,7 @@
 """An ACL workload: a user with few permissions, and an operator who creates and deletes it.
 
-In each round the operator creates a user, lets it work at any server, and deletes it while some of its
-commands are in flight. The user then keeps sending commands. Rule S7 requires:
+In each round the operator creates a user, lets the user send commands to any server, and deletes the user
+while some of them are in flight. The user then keeps sending commands. Rule S7 requires:
 
 * A command sent after the reply to ACL SETUSER, and answered before ACL DELUSER is sent, is not denied.
 * A command sent after the reply to ACL DELUSER never executes, at any server, however late it runs.
@@ -44,7 +44,7 @@ class Stage(Enum):
 
 
 class AclClient:
-    """The user and the operator."""
+    """Simulates both the ACL user and the operator who creates and deletes that user."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
@@ -59,8 +59,9 @@ class AclClient:
         self._born = 0
         self._left = COMMANDS_PER_ROUND
         self._requests: dict[Request, tuple[NodeId, Stage | None, int]] = {}
-        """For each request in flight: its server, the stage if the user sent it (else None), and
-        the round.
+        """For each request in flight: its server, the stage in which the user sent it, and the round.
+
+        The stage is None for the operator's requests.
         """
         self._thinking = False
 
@@ -109,7 +110,7 @@ class AclClient:
         self._send(server, request, None)
 
     def _work(self, server: ServerView) -> None:
-        """Send one command as the user. After the last of a stage, move on without waiting for its reply."""
+        """Send one command as the user. After a stage's last command, advance without awaiting the reply."""
         read = [RUN_AS, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
             request = Request(ConnectionOrder(self), RequestKind.READ, [read], [], 1, 0)
@@ -137,7 +138,7 @@ class AclClient:
     # ------------------------------------------------------------------- answers
 
     def answered(self, request: Request) -> None:
-        """Take the replies of a request."""
+        """Check a reply to the user, or advance the stage after a reply to the operator."""
         node, stage, number = self._requests.pop(request)
         assert request.replies is not None
         if stage is not None:

@@ -15,7 +15,7 @@ from balsadb.sim.workloads.clients import THINK_US_MAX
 
 
 class Visitor:
-    """The request loop of such a client. Subclasses implement `draw` and `judge`."""
+    """A client that sends one request at a time. Subclasses implement `draw` and `judge`."""
 
     def __init__(self, world: WorldView, number: int, rng: random.Random) -> None:
         self.number = number
@@ -52,7 +52,7 @@ class Visitor:
             self.begin()
 
     def reachable(self) -> list[ServerView]:
-        """Return the servers that may answer."""
+        """Return the servers that are running and are members of the cluster."""
         return [s for s in self._world.servers.values() if s.replica and not s.replica.outside]
 
     def submit(self, server: ServerView, request: Request) -> None:
@@ -92,7 +92,7 @@ class Visitor:
         """Note that a request will never be answered."""
 
     def rest(self) -> None:
-        """Called instead of sending a request once the workload has been stopped."""
+        """Act in place of the next request once the workload has been stopped. The default does nothing."""
 
     def finish(self) -> None:
         """Run the final checks at the end of a run."""

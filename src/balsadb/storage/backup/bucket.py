@@ -1,7 +1,7 @@
-"""S3-compatible storage: `s3://BUCKET/PREFIX` in the place of a directory for backups.
+"""S3-compatible storage as a backup destination: `s3://BUCKET/PREFIX` instead of a directory.
 
-An object is sent in parts while it is made, so it is neither in memory nor on the disk, and it appears when
-the last part has arrived. docs/operations.md lists the permissions that these calls need.
+A backup is streamed as a multipart upload, so it is never held in memory or on the local disk as a whole. The
+object appears when the upload completes. docs/operations.md lists the required S3 permissions.
 """
 
 from __future__ import annotations
@@ -20,13 +20,16 @@ from balsadb.storage.backup.bucket_streams import Download, Upload
 
 SCHEME: Final = "s3://"
 PART_BYTES_MIN: Final = 8 * 1024 * 1024
-"""Every part but the last has the same length, since some servers insist on it, and 5 MiB at least."""
+"""Minimum part size of a multipart upload; S3 requires 5 MiB.
+
+All parts but the last have the same size, since some servers insist on that.
+"""
 PARTS_MAX: Final = 10_000
 """S3's limit on the parts of a multipart upload."""
 
 
 def is_in_bucket(path: str) -> bool:
-    """Tell whether a path leads to S3-compatible storage."""
+    """Tell whether a path is an `s3://` URL."""
     return path.startswith(SCHEME)
 
 
@@ -45,10 +48,10 @@ def open_object(url: str, seconds: float) -> BinaryIO:
 
 
 class Bucket:
-    """A bucket, or what lies below a prefix in it, as a directory of backups. Methods raise BucketError."""
+    """A bucket, or a prefix in one, used as a directory of backups. Methods raise BucketError."""
 
     def __init__(self, url: str, seconds: float = ANSWER_SECONDS_MAX) -> None:
-        """The server may be silent for `seconds`. Raises UsageError without boto3, or for a wrong URL."""
+        """`seconds` is the network timeout. Raises UsageError if boto3 is missing or the URL is invalid."""
         self.url = url.rstrip("/")
         self._bucket, prefix = split_url(self.url)
         self._prefix = f"{prefix}/" if prefix else ""
@@ -77,7 +80,7 @@ class Bucket:
         return page
 
     def has(self, name: str) -> bool:
-        """Tell whether an object exists. Listings may lag, so it is opened instead."""
+        """Tell whether an object exists, by opening it: a bucket listing may be out of date."""
         try:
             with closing(self.open(name)):
                 return True
@@ -91,20 +94,21 @@ class Bucket:
         return cast(BinaryIO, io.BufferedReader(Download(self._client, self._bucket, self._prefix + name)))
 
     def upload(self, name: str, bytes_max: int) -> Upload:
-        """Begin an object."""
+        """Start a multipart upload of an object that will have at most `bytes_max` bytes."""
         part_bytes = max(PART_BYTES_MIN, bytes_max // PARTS_MAX + 1)
         return Upload(self._client, self._bucket, self._prefix + name, part_bytes)
 
     def remove(self, name: str, *, hasty: bool = False) -> None:
-        """Remove an object, if it is there; `hasty` tries once and briefly."""
+        """Remove an object if it exists. With `hasty`, use a short timeout and do not retry."""
         s3 = self._client.hasty if hasty else self._client.s3
         delete = partial(s3.delete_object, Bucket=self._bucket, Key=self._prefix + name)
         self._client.call(self.url, delete, retry=not hasty)
 
     def abort_uploads(self, suffix: str, is_dead: Callable[[str], bool], idle_seconds: float) -> None:
-        """Abort the uploads of names with a suffix that are known to be dead, or got no part for so long.
+        """Abort abandoned multipart uploads whose names end in `suffix`.
 
-        It looks at the first thousand, and leaves the rest to the next call.
+        An upload is abandoned if `is_dead(name)` is true or no part has arrived for `idle_seconds`. One call
+        examines at most 1,000 uploads.
         """
         s3, since = self._client.hasty, datetime.now(UTC) - timedelta(seconds=idle_seconds)
 

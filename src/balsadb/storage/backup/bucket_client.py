@@ -1,8 +1,9 @@
 """Calls to S3-compatible storage, with retries, and with all failures mapped to one exception.
 
-boto3 makes the requests. It finds the server, the region and the keys as every program that uses it does: by
-`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and similar variables, or by its files. The retries are ours, since
-boto3 repeats neither a 403, which a changed policy causes for a moment, nor a download that breaks off.
+boto3 makes the requests. It takes the endpoint, region and credentials from the usual sources:
+`AWS_ENDPOINT_URL`, `AWS_ACCESS_KEY_ID` and similar variables, or the AWS configuration files. This module
+does the retrying, because boto3 retries neither an interrupted download nor a 403, which can occur briefly
+after a policy change.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ ANSWER_SECONDS_MAX: Final = 60.0
 CLEAN_UP_SECONDS_MAX: Final = 5.0
 """Timeout of cleanup calls; short, because a supervisor sends SIGKILL soon after SIGTERM."""
 ATTEMPTS: Final = 5
-"""Unless `AWS_MAX_ATTEMPTS` says otherwise."""
+"""Maximum number of attempts per S3 call, unless `AWS_MAX_ATTEMPTS` overrides it."""
 FIRST_PAUSE_SECONDS: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 4.0
 """Upper bound of the exponential backoff."""
 RETRY_SECONDS_MAX: Final = 90.0
-"""No attempt begins later than this after the first one."""
+"""No retry starts later than this many seconds after a call's first attempt."""
 _PASSING_STATUSES: Final = (403, 408, 429)
 _PASSING_CODES: Final = ("RequestTimeout", "BadDigest", "IncompleteBody", "InternalError", "SlowDown")
 """Transient error codes that come with status 400, or inside a response with status 200."""
@@ -37,23 +38,26 @@ _T = TypeVar("_T")
 
 
 class Incomplete(Exception):
-    """An answer that lacks a part."""
+    """An S3 response is truncated or lacks a required field. The call is retried."""
 
 
 class BucketError(StorageError):
     """A call has failed permanently. This does not imply that the object is corrupt."""
 
     def __init__(self, sentence: str, status: int) -> None:
-        """`status` is that of HTTP, or 0 when there was no answer."""
+        """`status` is the HTTP status code; 0 means that there was no response."""
         super().__init__(sentence)
         self.status = status
 
 
 class BucketClient:
-    """Makes calls; `s3` is boto3's client."""
+    """Makes S3 calls with retries. `s3` is the underlying boto3 client."""
 
     def __init__(self, url: str, seconds: float) -> None:
-        """The server may be silent for `seconds`. Raises UsageError when boto3 is not there, StorageError."""
+        """Create the boto3 client, with a network timeout of `seconds`.
+
+        Raises UsageError if boto3 is not installed, StorageError if its configuration is invalid.
+        """
         try:
             import boto3
             from botocore.exceptions import BotoCoreError
@@ -71,7 +75,7 @@ class BucketClient:
 
     @cached_property
     def hasty(self) -> Any:
-        """A client for cleaning up, which waits less."""
+        """A boto3 client with a short timeout, for cleanup calls."""
         return _connect(self._session, min(self._seconds, CLEAN_UP_SECONDS_MAX))
 
     def call(self, url: str, attempt: Callable[[], _T], *, retry: bool = True) -> _T:
@@ -106,7 +110,7 @@ class BucketClient:
 
 
 def _describe(failure: Exception, status: int) -> str:
-    """Describe a failure without varying details, since the text is deduplicated and is a metric label."""
+    """Describe a failure without per-request details: the text is used for deduplication and in metrics."""
     text = str(failure).partition("\n")[0].replace(" (reached max retries: 0)", "")
     text = re.sub(r"(https?://[^/\s\"]+)[^\s\"]*", r"\1", text)
     return f"{text.rstrip('.')} (status {status})" if status else text
@@ -115,7 +119,8 @@ def _describe(failure: Exception, status: int) -> str:
 def _connect(session: Any, seconds: float) -> Any:
     from botocore.config import Config
 
-    # Backups are read back and have their own checksums, and not every server supports Amazon's.
+    # Skip S3's optional checksums, which not every server supports. Backups have checksums of their own and
+    # are read back after the upload.
     config = Config(
         connect_timeout=min(seconds, CONNECT_SECONDS_MAX),
         read_timeout=seconds,

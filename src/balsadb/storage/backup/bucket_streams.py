@@ -12,7 +12,7 @@ from balsadb.storage.backup.bucket_client import BucketClient, BucketError, Inco
 
 
 class Download(io.RawIOBase):
-    """An object that is read from its beginning to its end. Raises BucketError, and never ends early."""
+    """A sequential reader of an S3 object. It resumes an interrupted download, or else raises BucketError."""
 
     def __init__(self, client: BucketClient, bucket: str, key: str) -> None:
         self._client, self._url = client, f"s3://{bucket}/{key}"
@@ -42,9 +42,10 @@ class Download(io.RawIOBase):
         self._body = answer["Body"]
         if not self._at:
             self._length = answer.get("ContentLength", 0)
-            if "ETag" in answer:  # the rest must be of the same object
+            if "ETag" in answer:  # a resumed download must get the same version of the object
                 self._where["IfMatch"] = answer["ETag"]
-        known = 0 if "ContentRange" in answer else self._at  # a server may ignore the range
+        # If the server ignored the Range header, skip the bytes that were already read.
+        known = 0 if "ContentRange" in answer else self._at
         while known and (data := self._body.read(min(known, 1 << 20))):
             known -= len(data)
 
@@ -69,7 +70,7 @@ class Download(io.RawIOBase):
 
 
 class Upload:
-    """An object that is written from its beginning to its end, and appears with `complete`."""
+    """A sequential writer of an S3 object. The object becomes visible when `complete` is called."""
 
     def __init__(self, client: BucketClient, bucket: str, key: str, part_bytes: int) -> None:
         self._client, self._part_bytes = client, part_bytes
@@ -79,7 +80,7 @@ class Upload:
         self._waiting = bytearray()
 
     def write(self, data: bytes, /) -> None:
-        """Take all of `data`."""
+        """Buffer `data`, and upload each part that is full."""
         self._waiting += data
         while len(self._waiting) >= self._part_bytes:
             self._send()
@@ -90,7 +91,7 @@ class Upload:
             self._send()
 
     def complete(self) -> bool:
-        """Let the object appear; tell whether the bucket keeps versions."""
+        """Complete the upload, which makes the object visible. Return whether the bucket is versioned."""
         self.flush()
         answer = self._call("complete_multipart_upload", MultipartUpload={"Parts": self._parts})
         del self._where["UploadId"]
@@ -100,14 +101,14 @@ class Upload:
         """Abort the upload to free its parts, unless it has completed."""
         if "UploadId" in self._where:
             abort = self._client.hasty.abort_multipart_upload
-            with suppress(BucketError):  # then a later backup does it
+            with suppress(BucketError):  # if the abort fails, a later backup aborts the upload
                 self._client.call(self._url, lambda: abort(**self._where), retry=False)
 
     def _send(self) -> None:
         if not self._parts:
             self._where["UploadId"] = self._call("create_multipart_upload", needs="UploadId")["UploadId"]
         number, part = len(self._parts) + 1, bytes(self._waiting[: self._part_bytes])
-        # Object Lock demands a checksum with every part, and this is the one that all servers know.
+        # S3 Object Lock requires a checksum with every part, and MD5 is the one that all servers support.
         md5 = base64.b64encode(hashlib.md5(part, usedforsecurity=False).digest()).decode()
         answer = self._call("upload_part", needs="ETag", PartNumber=number, Body=part, ContentMD5=md5)
         self._parts.append({"PartNumber": number, "ETag": answer["ETag"]})

@@ -1,14 +1,15 @@
 """The backup file format: the whole state as of one log entry, in one self-verifying file.
 
-    header    magic, version, checksum, and what the backup is of
+    header    magic, version, checksum, and a `BackupInfo`
     blocks    records in the order of their keys, each block with its checksum
     footer    how many blocks and keys there are, and a SHA-256 over everything before it
 
-Each block's checksum starts from the header's, so blocks of two backups can't be mixed; the footer tells that
-none is missing. A file that was cut short, or has a flipped bit, is refused before anything is restored from
-it. The SHA-256 identifies the backup: all nodes of a restored cluster must have been given the same.
+Each block's checksum is seeded with the header's, so blocks of two backups can't be mixed; the footer shows
+that no block is missing. A file that was cut short, or has a flipped bit, is refused before anything is
+restored from it. The SHA-256 identifies the backup: all nodes of a restored cluster must be restored from the
+same one.
 
-docs/disk-format.md has every byte. Everything here is for a command or a worker thread, never for the loop.
+docs/disk-format.md specifies the format. These functions block, so they must not run on a node's event loop.
 """
 
 from __future__ import annotations
@@ -45,17 +46,17 @@ SUFFIX: Final = ".balsa"
 MAGIC: Final = b"BALSBACK"
 FORMAT_VERSION: Final = 1
 INFO_BYTES_MAX: Final = 1 << 20
-"""A longer description is not one of ours; it is not even read."""
+"""Maximum size of the encoded `BackupInfo`. A header that announces more is rejected as corrupt."""
 BLOCK_BYTES: Final = 256 * 1024
-"""A block ends with the record that reaches this many bytes."""
+"""Target size of a block: it ends with the record that brings it to this size."""
 PAIR_BYTES: Final = 11
-"""What MessagePack adds to a key and a value, at most."""
+"""Maximum MessagePack overhead of one key-value pair, in bytes."""
 BLOCK_BYTES_MAX: Final = BLOCK_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024
 """Maximum size of a block of strings; bounds a reader's memory even if a length is corrupt."""
 TYPED_BLOCK_BYTES_MAX: Final = 1 << 30
 """Maximum size of a block that may hold collections; a page may have several maximum-size elements."""
 SYNC_BYTES: Final = 256 * 1024 * 1024
-"""A file is synced after so many bytes, so that no single sync takes long enough to look like a hang."""
+"""Bytes written between two syncs of a backup file, so that no sync is slow enough to look like a hang."""
 
 _HEADER: Final = struct.Struct("<8sIII")
 _BLOCK: Final = struct.Struct("<II")
@@ -77,21 +78,21 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     state_version: int
     """Format version of the records (`kv.store.records`)."""
     cluster_id: bytes
-    """The cluster that it was taken from; a restore makes a new one (rule M4)."""
+    """Id of the cluster that was backed up. A restored cluster gets a new id (rule M4)."""
     index: Index
-    """The state is that right after this entry."""
+    """Index of the last log entry that the backup includes."""
     term: Term
-    """Term of that entry."""
+    """Term of the entry at `index`."""
     log_time_ms: Millis
-    """Log time of that entry."""
+    """Log time of the entry at `index`."""
     keys: int
     """Number of keys."""
     created_ms: Millis
-    """Wall clock of the machine that wrote the file."""
+    """When the backup was made, by the wall clock of the machine that wrote it."""
     users: bytes = b""
     """The users with their permissions and the hashes of their passwords (`kv.apply.acl`)."""
     level: int = 0
-    """This field and the next four are copied from `StateMetadata`."""
+    """The feature level. It and the next four fields are copied from `StateMetadata`."""
     databases: tuple[tuple[int, int, int], ...] = ()
     births: int = 0
     libraries: tuple[Kept, ...] = ()
@@ -108,14 +109,14 @@ class Summary(msgspec.Struct, frozen=True):
     length: int
     """Length of the file in bytes."""
     checksum: bytes
-    """SHA-256 of the rest of the file; identifies the backup."""
+    """The SHA-256 in the footer, which covers all bytes before it and identifies the backup."""
 
 
 class Sink(Protocol):
-    """What a backup can be written into."""
+    """A file or an upload to which a backup is written."""
 
     def write(self, data: bytes, /) -> object:
-        """Take all of `data`."""
+        """Write all of `data`; there are no short writes."""
 
 
 def write_backup(
@@ -140,7 +141,7 @@ def write_backup(
 
     try:
         with open(path, "xb") as file:
-            os.chmod(file.fileno(), 0o600)  # it holds all data of the cluster
+            os.chmod(file.fileno(), 0o600)  # a backup holds all of the cluster's data
             summary = write_records(file, store, info, rest)
             file.flush()
             os.fsync(file.fileno())
@@ -150,7 +151,7 @@ def write_backup(
 
 
 def _records_version(level: int) -> int:
-    """Return the records version for a feature level, so that releases without that level refuse it."""
+    """Return the record format version for a feature level, so that older releases reject the backup."""
     if level >= ROBUST:
         return RECORDS_VERSION
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
@@ -182,12 +183,12 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
 def write_records(
     to: Sink, store: StateStore, info: BackupInfo, after_block: Callable[[], None] | None = None
 ) -> Summary:
-    """Write a backup of a state to somewhere, as `write_backup` does."""
+    """Write a backup of `store` to the sink `to`, without syncing it."""
     return _Writer(to, info, after_block).write(store)
 
 
 class _Writer:
-    """Puts a file together and hashes what goes into it."""
+    """Writes a backup's header, blocks and footer, and computes their SHA-256."""
 
     def __init__(self, file: Sink, info: BackupInfo, after_block: Callable[[], None] | None) -> None:
         self._file = file
@@ -238,9 +239,9 @@ class _Writer:
 
 
 class BackupReader:
-    """Reads a backup from beginning to end. Whatever is wrong with the file raises DataError.
+    """Reads and verifies a backup sequentially. Any defect in the file raises DataError.
 
-    `summary` is there only once `blocks` has ended: then, and not before, the file is known to be whole.
+    `summary` is None until `blocks` is exhausted, because only then is the whole file verified.
     """
 
     def __init__(self, file: BinaryIO, path: str) -> None:
@@ -361,7 +362,7 @@ def verify_backup(path: str, seconds: float = ANSWER_SECONDS_MAX) -> Summary:
 
 
 def read_backup(file: BinaryIO, path: str, after_block: Callable[[], None] | None = None) -> Summary:
-    """Read a whole backup that is open. Raises as `verify_backup` does."""
+    """Read and verify a backup from an open file. Raises the same errors as `verify_backup`."""
     reader = BackupReader(file, path)
     for _ in reader.blocks():
         if after_block is not None:
@@ -371,7 +372,7 @@ def read_backup(file: BinaryIO, path: str, after_block: Callable[[], None] | Non
 
 
 def open_backup(path: str, seconds: float = ANSWER_SECONDS_MAX) -> BinaryIO:
-    """Open a backup in a file, or in a bucket that may be silent for `seconds`. Raises StorageError."""
+    """Open a backup file or `s3://` URL; `seconds` is the network timeout. Raises StorageError."""
     if bucket.is_in_bucket(path):
         return bucket.open_object(path, seconds)
     try:

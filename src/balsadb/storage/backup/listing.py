@@ -31,7 +31,7 @@ class Saved(msgspec.Struct, frozen=True):
 
 
 def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
-    """Return all backups in a place, the newest first. Raises StorageError when it can't be listed."""
+    """Return all backups in a directory or bucket, newest first. Raises StorageError if listing fails."""
     place = find_place(where, seconds)
     names = sorted(place.names(), reverse=True)
     found: list[Saved] = []
@@ -41,12 +41,12 @@ def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
         found += looked_at
         failures = [one.failure for one in looked_at if isinstance(one.failure, StorageError)]
         if start == 0 and len(failures) == READ_AT_ONCE:
-            raise failures[0]  # the whole location is failing; don't retry all the other files too
+            raise failures[0]  # the first reads all failed, so don't wait for retries on every other file
     return sorted(found, key=lambda one: (one.label.created_ms if one.label else 0, one.path), reverse=True)
 
 
 def _look_soon(place: Place, name: str) -> Future[Saved | None]:
-    """Read a header in a daemon thread, which unlike an executor's can't block the exit if it hangs."""
+    """Read a backup's header in a daemon thread. A hung executor thread would keep the process alive."""
     future: Future[Saved | None] = Future()
 
     def run() -> None:
@@ -60,7 +60,7 @@ def _look_soon(place: Place, name: str) -> Future[Saved | None]:
 
 
 def _look(place: Place, name: str) -> Saved | None:
-    """Return None for a file that is known not to be a backup."""
+    """Read a file's backup header. Return None if the file is certainly not a backup."""
     path = place.path(name)
     try:
         with place.open(name) as file:

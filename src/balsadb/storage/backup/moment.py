@@ -1,9 +1,9 @@
 """Point-in-time backups from the data directory of a stopped node.
 
-The state on disk is that of the newest checkpoint, and the log has what came after it. So every moment can be
-had from that checkpoint up to the last entry that the node knows to be committed; earlier ones only while the
-log still begins with the first entry. The entries are applied to a copy of the state; the directory is only
-read.
+The state on disk is that of the newest checkpoint, and the log has what came after it. So a backup can be
+made for any time from that checkpoint to the last entry that the node knows to be committed. An earlier time
+is possible only if the log has never been compacted. The entries are applied to a copy of the state; the
+directory is only read.
 """
 
 from __future__ import annotations
@@ -32,13 +32,14 @@ def is_data_directory(path: str) -> bool:
 
 
 def write_moment(directory: str, moment: range | None, path: str, work: str) -> int:
-    """Write a backup of the last entry up to the end of `moment`, which is milliseconds of log time.
+    """Write to `path` a backup as of the last committed entry before the end of `moment`.
 
-    None stands for the latest one. The same directory and moment always give the same file. `work` is an
-    empty directory for the copy of the state. Returns how many entries with commands up to the moment are
-    left out, because the node does not know them to be committed.
+    `moment` is a range of log time in milliseconds; None selects the last committed entry. The same directory
+    and moment always give the same file. `work` is an empty directory for a copy of the state. Returns the
+    number of command entries before the end of `moment` that are left out because the node does not know them
+    to be committed.
 
-    Raises UsageError when the node runs or the moment is out of range, DataError when the directory is
+    Raises UsageError if the node is running or the moment is out of range, DataError if the directory is
     corrupt.
     """
     with at_rest(directory) as stopped:
@@ -84,15 +85,15 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
 
 
 def _copy(source: str, target: str) -> None:
-    """Copy a table. A link would not do: a writable store truncates the tables that it deletes."""
+    """Copy an SST file. A hard link is unsafe, since a writable `StateStore` truncates deleted files."""
     try:
         shutil.copyfile(source, target)
-    except OSError as error:  # which names the source, also when the disk of the target is full
+    except OSError as error:  # the OSError names only the source, even if the target's disk is full
         raise StorageError(f"could not copy {source} to {target}: {error.strerror or error}") from error
 
 
 def _check(directory: str, moment: range | None, times: list[Millis]) -> None:
-    """Refuse a moment outside the time range of the checkpoint and the entries after it."""
+    """Raise UsageError if `moment` lies outside `times`, the log times for which a backup can be made."""
     if not times:
         raise UsageError(f"{directory} holds nothing that is known to be committed")
     earliest, latest = times[0], max(times)
@@ -108,7 +109,7 @@ def _show(time_ms: Millis) -> str:
 
 
 def _write_changes(machine: StateMachine, state: StateStore) -> None:
-    """Write all that the entries have changed, in one checkpoint."""
+    """Write the state machine's buffered changes to `state` as one checkpoint."""
     checkpoint = machine.freeze()
     while keys := machine.store.key_count.uncounted(checkpoint):
         machine.store.key_count.counted(checkpoint, keys, state.count_present(keys))

@@ -17,11 +17,11 @@ _NAME: Final = re.compile(rf"(\d{{8}}T\d{{6}}Z)-([0-9a-f]{{{CLUSTER_DIGITS}}})-(
 
 
 class Label(NamedTuple):
-    """What a name says of a backup."""
+    """The fields of a backup's file name."""
 
     created_ms: int
     cluster: str
-    """The first digits of its id."""
+    """The first hex digits of the cluster id."""
     entry: int
 
 

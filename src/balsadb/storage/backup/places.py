@@ -1,7 +1,7 @@
 """Where a cluster puts its backups: in a directory, or in S3-compatible storage.
 
-In both, a new backup is read back before the oldest ones are deleted. In a directory it gets its name only
-after that; in a bucket it is visible once uploaded, and is deleted if verification fails.
+In both, a new backup is read back before the oldest ones are deleted. In a directory, a backup gets its final
+name only after that check; in a bucket, it is visible once uploaded, and is deleted if verification fails.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from balsadb.storage.state.rocksdb import StateStore
 
 KEPT_FREE_SHARE: Final = 0.1
 KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""What stays free of a disk that also holds the node's data: a tenth of it, or this if that is less."""
+"""Cap on the space that a backup leaves free on the node's data disk, otherwise a tenth of the disk."""
 ABANDONED_SECONDS: Final = 3_600
 """A partial file or upload that has been idle for this long is taken to be abandoned."""
 EXPANSION_MAX: Final = 4
-"""A backup may be this many times larger than the state on disk, which has key prefix compression."""
+"""Assumed maximum ratio of a backup's size to the size of RocksDB's files, which compress key prefixes."""
 CPU_SHARE: Final = 0.25
-"""CPU share of a backup. A low priority is not enough where all processes share a CPU quota."""
+"""Share of one CPU that a backup may use. A low priority would not help under a shared CPU quota."""
 _DIFFERS: Final = "what was written is not what is there"
 
 
@@ -49,13 +49,13 @@ class Place(Protocol):
     """True once `put` has shown that the bucket is versioned, so that deleting frees no space."""
 
     def check(self, least_bytes: int, owner: str) -> None:
-        """Check that a backup of this size can be stored. `owner` names the cluster and the node."""
+        """Check that a backup of `least_bytes` can be stored. `owner` is `<cluster>-<node>`."""
 
     def names(self) -> list[str]:
         """Return the names of all files."""
 
     def path(self, name: str) -> str:
-        """Return where a file is, as `open_backup` takes it."""
+        """Return the path or URL of a file, for `open_backup`."""
 
     def open(self, name: str) -> BinaryIO:
         """Open a file for reading from its beginning to its end."""
@@ -64,10 +64,10 @@ class Place(Protocol):
         """Write a backup of a state atomically."""
 
     def remove(self, name: str) -> None:
-        """Remove a file; another node may have done it."""
+        """Remove a file. It is no error if another node has already removed it."""
 
     def remove_uploads(self, is_dead: Callable[[str], bool]) -> None:
-        """Remove unfinished uploads: those of the names that are known to be dead, and abandoned ones."""
+        """Abort the multipart uploads that have long been idle, or for whose name `is_dead` is true."""
 
 
 def find_place(where: str, seconds: float = ANSWER_SECONDS_MAX) -> Place:
@@ -79,7 +79,7 @@ class BucketPlace:
     """A backup destination below a prefix in a bucket."""
 
     def __init__(self, url: str, seconds: float, *, throttled: bool = True) -> None:
-        """The server may be silent for `seconds`."""
+        """`seconds` is the network timeout."""
         self._bucket = Bucket(url, seconds)
         self._rest = Throttle().rest if throttled else None
         self.keeps_versions = False
@@ -104,7 +104,7 @@ class BucketPlace:
             upload.flush()
             if self.has(name):
                 raise StorageError(f"{self.path(name)} was made by someone else meanwhile")
-            named = True  # also when the answer gets lost
+            named = True  # set first: the object may appear even if the response to `complete` is lost
             self.keeps_versions = upload.complete()
             self._verify(name, summary)
         except BaseException as error:
@@ -136,7 +136,7 @@ class BucketPlace:
 
 
 class Directory:
-    """A directory, which several nodes may share."""
+    """A backup destination in a directory, which several nodes may share."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -151,7 +151,8 @@ class Directory:
     def names(self) -> list[str]:
         try:
             with os.scandir(self._path) as entries:
-                # A link to a disk that is not mounted is no file, and may be the newest backup.
+                # Keep dangling symlinks with the backup suffix: one may point to the newest backup, on a disk
+                # that is not mounted.
                 return [
                     entry.name
                     for entry in entries
@@ -167,7 +168,7 @@ class Directory:
             raise StorageError(f"{path} is no directory; make it, or mount it")
         if not os.access(path, os.W_OK | os.X_OK):
             raise StorageError(f"{path} can't be written by this user")
-        self._remove_parts(owner)  # they may be what fills the disk
+        self._remove_parts(owner)  # before checking free space: partial files may be what fills the disk
         if shutil.disk_usage(path).free < least_bytes:
             raise StorageError(f"{path}: less is free than the {least_bytes:,} bytes of the last backup")
 
@@ -182,7 +183,9 @@ class Directory:
             os.rename(part, self.path(name))
             OsFiles().sync_directory(self._path)
         except (StorageError, DataError) as error:
-            raise StorageError(str(error).replace(part, self._path)) from error  # keep the message stable
+            # The temporary file's name contains the pid; leave it out, so that repeated errors have the same
+            # text.
+            raise StorageError(str(error).replace(part, self._path)) from error
         finally:
             with suppress(OSError):
                 os.unlink(part)
@@ -253,7 +256,7 @@ class _Pace:
 
 
 def _lives(process: int) -> bool:
-    """Tell whether another process has this pid; in a container our own pid may be a reused one."""
+    """Tell whether another process has this pid. Our own pid counts as dead, since containers reuse pids."""
     if process == os.getpid():
         return False
     try:

@@ -1,14 +1,13 @@
-"""A backup becomes the data directory of a node of a new cluster (rule M4).
+"""Restores a backup as the data directory of a node in a new cluster (rule M4).
 
-Every node of the new cluster gets the same backup. What each of them begins with is then the same, too: the
-keys, the backup's index in a term above the backup's, and nothing of the members, origins and digests of the
-old cluster. The new cluster has no id yet: its first leader generates one, as in any new cluster (rule W5).
-
-Until it has one, the backup's checksum is stored in `META` and is compared in every hello. So an empty node,
-a node with another backup, and a node of the old cluster at the same address are all refused.
+Every node of the new cluster is restored from the same backup, so all start with the same state: the backup's
+data and log index, with a term above the backup's. The old cluster's members, origins and state digests are
+dropped. The new cluster has no id yet: its first leader generates one, as in any new cluster (rule W5). Until
+then, peers compare the backup's checksum, stored in `META`, in their connection handshake. So they refuse an
+empty node, a node restored from another backup, and a node of the old cluster at the same address.
 
 Everything is built in `restoring/`, verified, and moved into place, `META` last. A failed restore rolls back.
-No node starts on the leftovers of a killed one, and the next restore removes them.
+If a restore is killed, no node starts on its leftovers, and the next restore removes them.
 """
 
 from __future__ import annotations
@@ -42,9 +41,9 @@ from balsadb.storage.wal.log import WalOptions
 MARGIN_BYTES: Final = 64 * 1024 * 1024
 """Free space that must remain beside the restored state."""
 TABLE_BYTES: Final = 16 * 1024 * 1024
-"""Bytes of the backup that go into a table of the state, or one block more."""
+"""Approximate number of bytes that a restore writes per checkpoint, and so per SST file."""
 _HARMLESS: Final = {"LOCK", "lost+found", RESTORING}
-"""Names in a directory that holds no node's data: our own, and that of a file system's own directory."""
+"""Directory entries that do not keep a directory from counting as empty for a restore."""
 
 
 def restore(
@@ -56,11 +55,10 @@ def restore(
     members: Sequence[NodeId],
     seconds: float = ANSWER_SECONDS_MAX,
 ) -> Summary:
-    """Make `directory`, which must be empty, that of node `node` in a new cluster of `members`.
+    """Restore `backup` into the empty `directory`, for node `node` of a new cluster of `members`.
 
-    A bucket may be silent for `seconds`. When run as root, the files get the directory's owner.
-
-    Raises DataError when the backup is corrupt, UsageError when the directory is in use or not empty,
+    `seconds` is the network timeout for a backup in a bucket. When run as root, the files get the directory's
+    owner. Raises DataError when the backup is corrupt, UsageError when the directory is in use or not empty,
     StorageError when a file operation fails. Nothing is restored then.
     """
     check_name(directory)
@@ -94,7 +92,7 @@ def restore(
 def _check_empty(files: Files, directory: str) -> None:
     found = set(files.list(directory)) - _HARMLESS
     if found == {"group-0"} and files.exists(f"{directory}/{RESTORING}/META"):
-        return  # a restore was killed between its two renames
+        return  # a restore was killed after it moved `group-0` into place and before it moved `META`
     if found:
         raise UsageError(
             f"{directory} is not empty (it holds {min(found)}); a backup is restored into an empty directory"
@@ -102,7 +100,7 @@ def _check_empty(files: Files, directory: str) -> None:
 
 
 def _take_back(directory: str) -> None:
-    """Remove what a restore has made, in an order that leaves it recognizable until the end."""
+    """Remove an unfinished restore. `restoring/` goes last, so that an interrupted removal can be redone."""
     work = f"{directory}/{RESTORING}"
     if os.path.lexists(work):
         with suppress(FileNotFoundError):
@@ -115,13 +113,15 @@ def _take_back(directory: str) -> None:
 def _hand_over(directory: str, name: str) -> None:
     """As root, chown a file or tree to the owner of the directory that contains it.
 
-    That user can rename files meanwhile, so symlinks are not followed and directories are changed last.
+    The directory's owner can rename files meanwhile, so symlinks are not followed and directories are changed
+    last.
     """
     owner = os.stat(directory)
     if os.geteuid() != 0 or (owner.st_uid, owner.st_gid) == (0, 0):
         return
     path = f"{directory}/{name}"
-    with suppress(PermissionError):  # a file system that denies root; the command reports it
+    # Some file systems refuse chown even to root; `balsadb restore` then warns that root owns the files.
+    with suppress(PermissionError):
         for _, directories, names, parent in os.fwalk(path, topdown=False) if os.path.isdir(path) else ():
             for inner in (*names, *directories):
                 os.chown(inner, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
@@ -137,12 +137,13 @@ def _make(
     members: Sequence[NodeId],
     seconds: float,
 ) -> None:
-    """Make all files of the node below `work`, durably."""
+    """Durably create the node's state, log and `META` in the directory `work`."""
     info = summary.info
     metadata = StateMetadata(
         version=version_of(info.users, info.level),
         index=info.index,
-        # Above every term that the backup knows: an entry of the old cluster never looks newer than ours.
+        # Start in a term above the backup's, so that no entry covered by the backup looks newer than the new
+        # cluster's entries.
         term=info.term + 1,
         log_time_ms=info.log_time_ms,
         members=tuple(sorted(members)),
@@ -163,7 +164,8 @@ def _make(
     checksum = _fill(path, backup, summary, metadata, seconds)
     make_durable(files, path)
     states.switch(os.path.basename(path), info.index)
-    # The log treats the state as an installed snapshot: it begins after it, in its term, without a vote.
+    # Open the log as after an installed snapshot: it starts after the state's index, in the state's term,
+    # with no vote.
     wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), metadata, info.index)
     wal.close()
     file = files.open(f"{work}/META", create=True)
@@ -178,7 +180,7 @@ def _make(
 
 
 def _is_whole(work: str, state: str, checksum: int) -> bool:
-    """Tell whether a node would start on the files, and the records have the checksum of the backup's."""
+    """Tell whether the restored files pass the startup checks, and their records have `checksum`."""
     try:
         with closing(StateStore(state, read_only=True)) as store:
             same = _checksum(store.raw_records(), 0) == checksum
@@ -194,7 +196,7 @@ def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
 
 
 def _fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seconds: float) -> int:
-    """Write the backup's records, verifying it once more, and then the state metadata.
+    """Copy the backup's records and `metadata` into a new RocksDB, verifying the backup again.
 
     Returns a checksum of the records.
     """
@@ -212,7 +214,8 @@ def _fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, sec
                     decoded = decode_record(record)
                     if deadline_ms := deadline_of(decoded):
                         checkpoint.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
-                    # Expires at once, then moves to the first field's expiry time.
+                    # A hash with field TTLs gets an expiry index entry that is already due. Processing that
+                    # entry reschedules it for the earliest field's expiry time.
                     if has_deadlines(decoded[VALUE]):
                         checkpoint.set_expiry_entry(make_expiry_entry(1, name), True)
                 if checkpoint.size >= TABLE_BYTES:

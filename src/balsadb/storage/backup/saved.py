@@ -1,8 +1,8 @@
 """The backup subprocess: takes a scheduled backup, finds the newest valid one, removes the oldest.
 
-A node runs this module as a separate process, so that the files cost it neither event loop time nor memory,
-and a hung destination blocks nothing. The process prints empty lines while it makes progress, then its result
-as a line of JSON.
+A node runs this module as a separate process, so that backups cost the node neither event loop time nor
+memory, and a hung destination blocks nothing. The process prints empty lines while it makes progress, then
+its result as a line of JSON.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result that the subprocess prints."""
 
     newest_ms: int = 0
-    """When the newest good backup of the cluster in the place was made; 0: there is none."""
+    """Creation time of the cluster's newest valid backup at the destination; 0 if none was found."""
     path: str = ""
     """Path of the backup that was just written."""
     length: int = 0
@@ -47,7 +47,7 @@ class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: int = 0) -> Outcome:
-    """Check that a destination is usable, and find the newest valid backup after `known_ms`.
+    """Check that a destination is usable, and find its newest valid backup made after the time `known_ms`.
 
     Raises StorageError, UsageError.
     """
@@ -57,7 +57,7 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
     for name, label in reversed(_of_cluster(place, cluster)):
         # A timestamp in the future means that a clock was set back, so the file's age is unknown.
         if known_ms < label.created_ms <= now_ms:
-            # One that can't be read is of no use either, and must not keep the next one from being made.
+            # Skip a corrupt or unreadable backup: counting it as the newest would delay the next backup.
             with suppress(DataError, StorageError), place.open(name) as file:
                 read_backup(file, place.path(name), Throttle().rest)
                 return Outcome(newest_ms=label.created_ms)
@@ -82,7 +82,7 @@ def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outco
     retention = VERSIONS.format(where) if place.keeps_versions else ""
     try:
         _remove_oldest(place, name, cluster, summary.info.cluster_id, keep)
-        # One node at a time makes them, so an upload that began before this one is a killed process's.
+        # Only one node makes backups at a time, so an older unfinished upload belongs to a killed process.
         place.remove_uploads(lambda other: other < name and _is_of(other, cluster))
     except StorageError as error:
         retention = f"old backups or their parts could not be removed: {error}"
@@ -90,11 +90,12 @@ def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outco
 
 
 def _remove_oldest(place: Place, new: str, cluster: str, cluster_id: bytes, keep: int) -> None:
-    """Enforce `keep`, but only on scheduled backups whose header does not name another cluster."""
-    # Never the new one: after a clock was set back the others seem to be newer.
+    """Remove the cluster's oldest scheduled backups so that `keep` remain; check cluster ids in headers."""
+    # Never remove the new backup, even if it looks oldest because a clock was set back.
     others = [name for name, _ in _of_cluster(place, cluster) if name != new]
     for old in others[: max(0, len(others) + 1 - keep)]:
-        with suppress(DataError, StorageError), place.open(old) as file:  # perhaps archived: trust the name
+        # If the header is unreadable, as in an archive storage class, trust the file name.
+        with suppress(DataError, StorageError), place.open(old) as file:
             if BackupReader(file, old).info.cluster_id != cluster_id:
                 continue
         place.remove(old)
@@ -111,7 +112,7 @@ def _is_of(name: str, cluster: str) -> bool:
 
 
 def main(words: Sequence[str]) -> None:
-    """`check PLACE CLUSTER BYTES NODE KNOWN_MS`, or `save COPY PLACE CLUSTER KEEP NODE`."""
+    """Run `check PLACE CLUSTER BYTES NODE KNOWN_MS` or `save COPY PLACE CLUSTER KEEP NODE`."""
     os.umask(0o077)
     os.nice(_NICE)
     try:
@@ -129,13 +130,14 @@ def main(words: Sequence[str]) -> None:
 
 def _show_progress(stuck_seconds: float) -> None:
     if not stuck_seconds:
-        with suppress(BrokenPipeError):  # the node is gone, and the backup may still come of use
+        with suppress(BrokenPipeError):  # if the node has exited, finish the backup anyway
             os.write(sys.stdout.fileno(), b"\n")
 
 
 if __name__ == "__main__":
-    # stderr is the node's event log, which must contain only lines in its own format.
+    # Discard stderr: it is shared with the node's event log, which allows only lines in its own format.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that it removes its parts
+    # SIGTERM raises KeyboardInterrupt, so that partial files and uploads are cleaned up.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with watching(_show_progress):
         main(sys.argv[1:])

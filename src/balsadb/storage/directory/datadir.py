@@ -1,7 +1,7 @@
 """A node's data directory: its lock, the identity in it, and its files.
 
     LOCK           held by the process that uses the directory
-    META           identity; replaced by a temporary file, sync, rename, directory sync
+    META           the node's identity; replaced atomically by renaming a synced temporary file
     group-0/wal/   the write-ahead log
 
 A new identity is generated only for an empty directory. A log without its `META`, or a `META` of a cluster
@@ -29,7 +29,7 @@ __all__ = ["DataDirectory", "Meta"]
 
 
 def random_store_id() -> bytes:
-    """Return a new identity for a data directory."""
+    """Return a new random store id."""
     return secrets.token_bytes(STORE_ID_BYTES)
 
 
@@ -40,7 +40,7 @@ RESTORING = "restoring"
 
 
 def check_name(path: str) -> None:
-    """Refuse a name that RocksDB can't open, before anything is made there. Raises UsageError."""
+    """Raise UsageError for a path that is not valid UTF-8, because RocksDB could not open it."""
     try:
         path.encode()
     except UnicodeEncodeError:
@@ -69,7 +69,8 @@ def check_permissions(path: str) -> str | None:
         mode = os.stat(path).st_mode
         if mode & stat.S_IWOTH:
             done = "change"
-        elif mode & os.stat(f"{path}/group-0").st_mode & stat.S_IXOTH:  # ours is 0700, but a copy may not be
+        elif mode & os.stat(f"{path}/group-0").st_mode & stat.S_IXOTH:
+            # A node creates `group-0` with mode 0700, but a copied directory may be more open.
             done = "read"
         else:
             return None
@@ -107,8 +108,8 @@ class DataDirectory:
     ) -> DataDirectory:
         """Lock the directory, and durably increment the boot counter (rule P2).
 
-        Raises UsageError when another process has it or when it is another node's or cluster's, DataError
-        when it can't be trusted, StorageError when a file operation fails.
+        Raises UsageError when the directory is locked or belongs to another node or cluster, DataError when
+        `META` is corrupt or files are missing, StorageError when a file operation fails.
         """
         check_name(path)
         files.make_directories(path)

@@ -1,4 +1,4 @@
-"""The bytes of `META`, the identity of this node. Small, replaced as a whole, checked as a whole.
+"""The format of `META`, a small checksummed file with this node's identity. It is replaced atomically.
 
 offset  size  field
 0       8     "BALSMETA"
@@ -23,7 +23,7 @@ from balsadb.util.messagepack import Decoder
 FORMAT_VERSION = 1
 MAGIC = b"BALSMETA"
 META_BYTES_MAX = 1 << 20
-"""A larger file is not one of ours; it is not even read."""
+"""Maximum size of `META`. A larger file is rejected as corrupt."""
 STORE_ID_BYTES = 16
 
 _HEADER = struct.Struct("<8sIII")
@@ -37,26 +37,30 @@ class Meta(msgspec.Struct, frozen=True):
     store_id: bytes
     """Random id that distinguishes this data directory from any other with the same node id (rule W5)."""
     cluster_text: str
-    """The initial members as `--cluster` said at the first start; empty when the node joined later."""
+    """The initial members: the value of `--cluster` at the first start. Empty if the node joined later."""
     cluster_id: bytes = b""
     """The cluster id, once it has been learned from the log; empty until then."""
     boot: int = 0
     """Boot counter; incremented and synced at each start, before anything is proposed (rule P2)."""
     admitted: bool = False
-    """All other initial members have said that they never met another directory under this id (rule W5)."""
+    """True once this node may vote: no other data directory can have used its node id (rule W5).
+
+    For an initial member, all other initial members have confirmed that. For a node that joined later, the
+    log has recorded its store id.
+    """
     met: dict[NodeId, bytes] = {}
-    """Store id under which each other node was met first."""
+    """For each peer, the store id that it presented on its first connection with this node."""
     restored: bytes = b""
-    """Checksum of the backup that this directory began with; empty when it began empty (rule M4)."""
+    """Checksum of the backup from which this directory was restored; empty if there was none (rule M4)."""
 
     @property
     def joined(self) -> bool:
-        """Tell whether this node was no initial member, but joined a cluster that was there."""
+        """Tell whether this node joined an existing cluster instead of being an initial member."""
         return not self.cluster_text
 
     @property
     def unknown(self) -> bool:
-        """Tell whether this joining node has never met a member, so that its id may still be changed."""
+        """Tell whether this node is joining and has never reached a member, so its id may still change."""
         return self.joined and not (self.met or self.admitted)
 
 
@@ -64,13 +68,13 @@ _DECODER = Decoder(Meta)
 
 
 def encode_meta(meta: Meta) -> bytes:
-    """Return the content of the file."""
+    """Encode `meta` as the content of the `META` file."""
     content = msgspec.msgpack.encode(meta)
     return _HEADER.pack(MAGIC, FORMAT_VERSION, len(content), google_crc32c.value(content)) + content
 
 
 def decode_meta(path: str, data: bytes) -> Meta:
-    """Read the content of the file at `path`. Raises DataError if it is not valid."""
+    """Decode the content of a `META` file; `path` is for messages. Raises DataError if it is invalid."""
     if len(data) >= _VERSION.size:
         magic, version = _VERSION.unpack_from(data)
         if magic == MAGIC and version > FORMAT_VERSION:

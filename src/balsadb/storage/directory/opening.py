@@ -1,13 +1,13 @@
 """Reconciles the log with the state store at startup (rules C4, W3).
 
-The state store is as of some entry, and normally the log continues from there. The cases:
+The state includes the entries up to some index, and normally the log continues from there. The cases:
 
-    log begins ...              state is ...                    then
-    at 1                        empty                           everything is applied from the log
-    later                       lost, or older than that        the node fetches another one (rule W5)
-    at or before its end        within the log, same term       applied from there on
-    anywhere                    installed, log not yet reset    the whole log is dropped: it was replaced
-    at or before its end        past the log, or another term   corruption: the log has lost synced entries
+    the state ...                                       then
+    is empty, and the log starts at index 1             the whole log is applied
+    is lost, or ends before the last compacted entry    the node fetches a snapshot (rule W5)
+    ends at an entry of the log, with the same term     the entries after it are applied
+    is a new snapshot that the log does not match       the whole log is dropped
+    otherwise ends past the log, or in another term     corruption: the log has lost synced entries
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ def open_log(
     state: StateMetadata | None,
     installed: Index,
 ) -> tuple[Wal, Recovered]:
-    """Open the log that continues `state`; `installed` is its index if it came as a snapshot, else 0.
+    """Open the log that continues `state`. `installed` is the installed snapshot's index (0 for none).
 
-    Raises DataError when they don't fit together, or when the log can't be trusted.
+    Raises DataError if the log is corrupt or contradicts the state.
     """
     wal, recovered = Wal.open(files, directory, store_id, options)
     try:
@@ -47,7 +47,7 @@ def open_log(
 
 
 class Restart(Protocol):
-    """The part of a log that `fit` may need."""
+    """The only method of the log that `fit` calls."""
 
     def restart(self, index: Index, term: Term) -> Recovered:
         """Drop the whole log, and restart it after an installed snapshot."""
@@ -57,7 +57,7 @@ class Restart(Protocol):
 def fit(
     wal: Restart, recovered: Recovered, directory: str, state: StateMetadata | None, installed: Index
 ) -> Recovered:
-    """Apply the table in the module's docstring to the recovered log. Raises DataError on corruption."""
+    """Reconcile the recovered log with the state, as the module docstring's table says. Raises DataError."""
     index, term, time_ms = (state.index, state.term, state.log_time_ms) if state else (0, 0, 0)
     base = recovered.first_index - 1
     if base <= index and index and _term_at(recovered, index) != term:

@@ -1,1 +1,1 @@
-"""The only access to the file system, which the simulator replaces."""
+"""File system access: the `Files` interface, which the simulator replaces, and helpers for disk I/O."""

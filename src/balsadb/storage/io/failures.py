@@ -28,12 +28,12 @@ _REMEDIES: Final = {
 _CAUSES: Final = {os.strerror(number): number for number in (*_REMEDIES, errno.ENOENT, errno.ENOMEM)}
 """Maps the error texts in RocksDB's messages back to errno values."""
 _IN_USE: Final = ("While lock file", "lock hold by current process")
-"""How RocksDB says that another process has its directory open."""
+"""Appears in RocksDB's message when its directory is already locked."""
 _CORRUPTION: Final = "Corruption: "
 _READING: Final = "While open"
 """Appears in RocksDB's message when it can't open a file for reading."""
 _NEWER: Final = "unsupported format_version"
-"""Appears in RocksDB's message about a table of a newer format, or one with a corrupt footer."""
+"""Appears in RocksDB's message about an SST file with a newer format or a corrupt footer."""
 
 STATE_REMEDY: Final = (
     "Move the directory {}/state away, but keep it, and start the node: it then fetches the state from the "
@@ -53,7 +53,7 @@ def state_failure(what: str, path: str, said: str) -> LocalFault:
     RocksDB also reports files that it merely could not open as corruption, so the errno takes precedence.
     """
     text = " ".join(said.split())
-    said = text.replace(path, "")  # the path may contain any of the words searched for
+    said = text.replace(path, "")  # strip the path, which could itself contain the phrases matched below
     cause = next((number for name, number in _CAUSES.items() if name in said), None)
     if any(sign in said for sign in _IN_USE):
         return StorageError(f"{path}: the state is in use by another process: {text}")

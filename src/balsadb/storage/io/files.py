@@ -1,7 +1,7 @@
 """The file system interface of the storage layer.
 
-Everything that storage does to files goes through `Files` and `File`, so that the simulator can put a disk in
-their place that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync.
+The WAL and `META` access files only through `Files` and `File`, so that the simulator can substitute a disk
+that loses unsynced bytes, tears writes, flips bits, fills up and fails to sync.
 
 What the callers rely on, as POSIX gives it:
 
@@ -76,13 +76,13 @@ class Files(Protocol):
         """Make a directory and its missing parents durably."""
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name, replacing a file that has it."""
+        """Rename a file atomically, replacing any file at `new`."""
 
     def remove(self, path: str) -> None:
         """Remove a file."""
 
     def sync_directory(self, path: str) -> None:
-        """Make the names in a directory durable."""
+        """Sync a directory, which makes file creations, renames and removals in it durable."""
 
     def lock(self, path: str) -> Lock:
         """Lock a file exclusively, creating it. Raises UsageError if another process holds the lock."""
@@ -105,7 +105,7 @@ class OsFiles:
             os.lstat(path)
         except (FileNotFoundError, NotADirectoryError):
             return False
-        except OSError as error:  # it may exist, and must not be recreated on a guess
+        except OSError as error:  # the path may exist, and returning False could make the caller recreate it
             raise failure("find out whether there is", path, error) from error
         return True
 
@@ -125,7 +125,8 @@ class OsFiles:
         while not os.path.isdir(path):
             missing.append(path)
             path = os.path.dirname(path)
-        # A process may have been killed after it made this one and before it synced the name.
+        # Sync the entry of the deepest existing directory too: the process that created that directory may
+        # have been killed before it synced the parent.
         if os.access(os.path.dirname(path), os.W_OK):
             self.sync_directory(os.path.dirname(path))
         for directory in reversed(missing):
@@ -136,7 +137,7 @@ class OsFiles:
             self.sync_directory(os.path.dirname(directory))
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name, replacing a file that has it."""
+        """Rename a file atomically, replacing any file at `new`."""
         try:
             os.rename(old, new)
         except OSError as error:
@@ -150,7 +151,7 @@ class OsFiles:
             raise failure("remove", path, error) from error
 
     def sync_directory(self, path: str) -> None:
-        """Make the names in a directory durable."""
+        """Sync a directory, which makes file creations, renames and removals in it durable."""
         try:
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:

@@ -13,7 +13,7 @@ from balsadb.errors import StorageError
 from balsadb.storage.io.failures import failure
 
 IOV_MAX: Final = 1024
-"""Buffers that one `pwritev` takes (rule W4); Linux and macOS agree on it."""
+"""Maximum number of buffers in one `pwritev` call, on both Linux and macOS (rule W4)."""
 
 _UNSUPPORTED: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 """The errors of a file system that does not support preallocation."""
@@ -37,7 +37,8 @@ class OsFile:
             raise failure("write", self._path, error) from error
         if written != expected:
             try:
-                os.pwrite(self._descriptor, b"\0", offset + written)  # to get the errno, usually ENOSPC
+                # A short write reports no errno; write one more byte to get it, usually ENOSPC.
+                os.pwrite(self._descriptor, b"\0", offset + written)
             except OSError as error:
                 raise failure("write", self._path, error) from error
             raise StorageError(f"{self._path}: wrote {written} of {expected} bytes at offset {offset}")
@@ -72,7 +73,7 @@ class OsFile:
     def sync(self) -> None:
         """Make what was written, and the file's length, durable."""
         try:
-            if sys.platform == "darwin":  # fsync there leaves the bytes in the drive's cache
+            if sys.platform == "darwin":  # on macOS, fsync leaves the data in the drive's cache
                 fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
             else:
                 os.fdatasync(self._descriptor)

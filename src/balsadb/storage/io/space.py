@@ -18,9 +18,9 @@ from balsadb.errors import StorageError
 from balsadb.storage.io.files import Files, OsFiles
 
 STEP_BYTES: Final = 1024 * 1024
-"""Bytes that are freed at a time, which takes the disk about a millisecond."""
+"""Bytes freed per truncation step; one step takes the disk about a millisecond."""
 REST_SECONDS: Final = 0.005
-"""Pause after each step."""
+"""Pause after each truncation step."""
 LOOK_SECONDS: Final = 1.0
 """Interval between scans for deleted files."""
 
@@ -50,7 +50,7 @@ def open_whole(path: str) -> BinaryIO:
     except BlockingIOError:
         gone = True
     except OSError:
-        pass  # a file system without locks
+        pass  # the file system does not support locks; read without one
     if gone or not os.fstat(file.fileno()).st_nlink:
         file.close()
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
@@ -58,8 +58,8 @@ def open_whole(path: str) -> BinaryIO:
 
 
 def _free(descriptor: int, hurry: threading.Event | None = None) -> None:
-    """Truncate a file in steps, unless it still has a link or a reader."""
-    with contextlib.suppress(OSError):  # then closing it frees the rest
+    """Truncate a deleted file in steps, unless it still has a hard link or a reader has locked it."""
+    with contextlib.suppress(OSError):  # on any error, closing the file frees the remaining space
         status = os.fstat(descriptor)
         if status.st_nlink:
             return
@@ -74,8 +74,9 @@ def _free(descriptor: int, hurry: threading.Event | None = None) -> None:
 class SpaceKeeper:
     """Gradually frees the space of files that RocksDB deletes after a compaction.
 
-    It holds its own descriptor of each file. RocksDB deletes a file only when it no longer reads it, and a
-    file that a snapshot still links to is not truncated.
+    The keeper holds each file open, so that deleting the file frees nothing yet, and then truncates it in
+    steps. That is safe because RocksDB deletes only files that it no longer reads, and a file that a snapshot
+    still hard-links is not truncated.
     """
 
     def __init__(self, directory: str, suffix: str, files_max: int) -> None:
@@ -95,12 +96,13 @@ class SpaceKeeper:
 
     @property
     def names(self) -> list[str]:
-        """Names of the files that are open."""
+        """Names of the files that the keeper holds open."""
         return list(self._open)
 
     def _run(self) -> None:
         while not self._closing.wait(LOOK_SECONDS):
-            with contextlib.suppress(OSError, StorageError):  # no descriptor is left, for example
+            # After an error, such as too many open files, try again at the next scan.
+            with contextlib.suppress(OSError, StorageError):
                 self._look()
         while self._open:
             os.close(self._open.popitem()[1])
@@ -109,7 +111,8 @@ class SpaceKeeper:
         names = {name for name in os.listdir(self._directory) if name.endswith(self._suffix)}
         gone = self._open.keys() - names
         if gone:
-            OsFiles().sync_directory(self._directory)  # before truncating; see `remove_gently`
+            # Make the deletions durable before truncating; see `remove_gently`.
+            OsFiles().sync_directory(self._directory)
         for name in gone:
             descriptor = self._open.pop(name)
             try:

@@ -1,7 +1,7 @@
 """Notices that a process is stuck in one call, as on a dead NFS mount, where no timeout ends it.
 
 A monitor thread samples the other threads' frames and the CPU time of the process: when neither changes,
-there is no progress. So work that is slow, however long it takes, is no stall.
+there is no progress. So slow work does not count as a stall, however long it takes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ def watching(tell: Callable[[float], None]) -> Iterator[None]:
     def run() -> None:
         seen: object = None
         used, stuck = time.process_time(), 0.0
-        # It counts its own wake-ups, so Ctrl-Z and a suspended machine are no stall either.
+        # Stuck time is counted in this thread's wake-ups, not by the clock, so that time spent stopped
+        # (Ctrl-Z) or with the machine suspended does not count.
         while not ended.wait(LOOK_SECONDS):
             place, now = _other_threads(), time.process_time()
             still = place == seen and now - used < LOOK_SECONDS * _COMPUTING_SHARE
@@ -43,7 +44,7 @@ def watching(tell: Callable[[float], None]) -> Iterator[None]:
 
 
 def _other_threads() -> object:
-    """Return the frame and instruction of every other thread. Each function call has its own frame."""
+    """Return each other thread's current frame and instruction. A repeated call shows as a new frame."""
     frames = sys._current_frames()
     del frames[threading.get_ident()]
     return {(frame, frame.f_lasti) for frame in frames.values()}

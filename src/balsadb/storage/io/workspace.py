@@ -1,7 +1,7 @@
-"""A hidden directory for a command's temporary files, which the next run removes if this one is killed.
+"""A hidden directory for a CLI command's temporary files. If the command is killed, a later run removes it.
 
-Its `LOCK` is held while the command runs. The kernel frees it however the process ends, so a directory whose
-lock can be taken is abandoned.
+The command locks the directory's `LOCK` file while it runs. The kernel releases the lock however the process
+ends, so a directory whose lock can be taken is abandoned.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ def workspace(parent: str, purpose: str) -> Iterator[str]:
             _remove_abandoned(parent)
             while True:
                 path = os.path.join(parent, f".balsadb-{purpose}-{secrets.token_hex(8)}")
-                stack.callback(shutil.rmtree, path, ignore_errors=True)  # first: a signal may come at once
+                # Register the cleanup before mkdir, since a signal may arrive right after it.
+                stack.callback(shutil.rmtree, path, ignore_errors=True)
                 os.mkdir(path, 0o700)
                 if _claim(path, stack):
                     break
@@ -45,15 +46,16 @@ def _claim(path: str, stack: ExitStack) -> bool:
     except OSError:
         if not os.path.exists(f"{path}/LOCK"):
             raise
-        return True  # a file system without locks, where nobody else gets one either
+        return True  # the file system has no locks, so no other run can lock and remove this directory
 
 
 def _remove_abandoned(parent: str) -> None:
-    # A directory may be writable but not listable.
+    # Ignore a PermissionError: `parent` may be writable but not listable.
     with suppress(PermissionError), os.scandir(parent) as entries:
         for entry in entries:
             if re.fullmatch(r"\.balsadb-[a-z]+-[0-9a-f]{16}", entry.name):
-                with suppress(OSError), ExitStack() as stack:  # in use, or another user's
+                # Skip a workspace that is in use or belongs to another user.
+                with suppress(OSError), ExitStack() as stack:
                     if entry.is_dir(follow_symlinks=False):
                         fcntl.flock(_open_lock(entry.path, stack), fcntl.LOCK_EX | fcntl.LOCK_NB)
                         shutil.rmtree(entry.path)

@@ -1,8 +1,9 @@
 """Starts the writeback of RocksDB's compaction output early, while the files grow.
 
 WAL syncs queue behind other disk writes. RocksDB leaves an output file in the page cache until it is complete
-(8 MiB) and then syncs it. Its own remedy, `bytes_per_sync`, has no effect in rocksdict, which is built
-without `sync_file_range(2)`. On a cloud VM, a WAL sync that hit such a file took 12 ms instead of 0.2 ms.
+(8 MiB) and then syncs it. RocksDB's remedy, `bytes_per_sync`, has no effect in the Python binding
+(rocksdict), which is built without `sync_file_range(2)`. On a cloud VM, a WAL sync that queued behind such a
+file took 12 ms instead of 0.2 ms.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ from collections.abc import Callable
 from typing import Final
 
 HANDED_BYTES: Final = 256 * 1024
-"""Bytes that are handed to the disk at a time, which takes it a fraction of a millisecond."""
+"""Size of RocksDB's file write buffer. The disk writes this much in a fraction of a millisecond."""
 REST_SECONDS: Final = 0.005
 """Interval between checks of the file sizes."""
 FOLLOWED_MAX: Final = 4
-"""Files that are followed at a time, the newest ones: RocksDB writes one or two."""
+"""Maximum number of files to watch, keeping the newest. RocksDB writes only one or two at a time."""
 WRITE: Final = 2
 """SYNC_FILE_RANGE_WRITE: start writeback without waiting, and keep the pages cached."""
 
 
 def sync_file_range() -> Callable[[int, int, int, int], int] | None:
-    """Return the system call, which releases the GIL; None where it does not exist."""
+    """Return libc's `sync_file_range`, or None if the system lacks it. Calling it releases the GIL."""
     call = getattr(ctypes.CDLL(None), "sync_file_range", None) if sys.platform == "linux" else None
     if call is not None:
         call.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
@@ -38,7 +39,7 @@ class Writeback:
     """A thread that starts the writeback of a directory's new files while they are being written."""
 
     def __init__(self, directory: str, suffix: str, is_compacting: Callable[[], bool]) -> None:
-        """`is_compacting` is called in that thread to tell whether a compaction or flush is still active."""
+        """The thread calls `is_compacting` to learn whether a compaction or flush is still active."""
         self._directory = directory
         self._suffix = suffix
         self._is_compacting = is_compacting
@@ -47,7 +48,9 @@ class Writeback:
         self._changed = 0
         self._known: set[str] = set()
         self._new_names()
-        self._asked = threading.Semaphore()  # starts at 1: a compaction may resume at startup
+        # The semaphore starts at 1, so that the thread also covers a compaction that RocksDB resumes at
+        # startup.
+        self._asked = threading.Semaphore()
         self._thread = threading.Thread(target=self._run, name="writeback", daemon=True)
         self._thread.start()
 
@@ -63,7 +66,8 @@ class Writeback:
 
     def _run(self) -> None:
         while self._asked.acquire() and not self._closing and self._call is not None:
-            with contextlib.suppress(OSError):  # best effort: without it each file is written at once
+            # Errors are harmless: without early writeback, RocksDB's own sync writes the whole file.
+            with contextlib.suppress(OSError):
                 self._follow(self._call)
 
     def _follow(self, hand_over: Callable[[int, int, int, int], int]) -> None:

@@ -1,4 +1,4 @@
-"""What may be shown of a log's entries: indexes and the names of commands, never keys or values."""
+"""Summaries of log entries for operators: indexes and command names, never keys or values."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from balsadb.replica.appliers import decode_appliers
 
 
 class EntrySummary(msgspec.Struct, frozen=True):
-    """One entry."""
+    """The summary of one log entry."""
 
     index: Index
     kind: str
     commands: dict[str, int] = {}
-    """How often it has each command, in the order in which they first come."""
+    """The number of calls of each command in the entry, by name, in order of first occurrence."""
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """An entry which says that commands of an earlier one are skipped (rule S9)."""
+    """A verdict in the log: entry `index` says to skip `positions` of the entry `skipped` (rule S9)."""
 
     index: Index
     skipped: Index
@@ -33,7 +33,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 def summarize(entry: Entry) -> EntrySummary:
-    """Say what an entry is."""
+    """Return an entry's index, kind and command counts."""
     if entry.kind is not EntryKind.COMMANDS:
         return EntrySummary(entry.index, "appliers" if has_appliers(entry) else entry.kind.name.lower())
     try:
@@ -46,11 +46,11 @@ def summarize(entry: Entry) -> EntrySummary:
 
 
 def verdict_of(entry: Entry) -> Verdict | None:
-    """Return the verdict in an entry about appliers. Raises LocalFault when that can't be read."""
+    """Return the verdict in an entry's `Appliers` payload, if any. Raises LocalFault if it is malformed."""
     found = decode_appliers(payload_of(entry))
     return Verdict(entry.index, found.skipped, found.positions) if found.skipped else None
 
 
 def name_position(position: int) -> str:
-    """Format a position within an entry for operators."""
+    """Format a position that a verdict skips: a command's number in its entry, "expiry" or "all"."""
     return {EXPIRY: "expiry", ALL_COMMANDS: "all"}.get(position, str(position))

@@ -1,10 +1,10 @@
 """Read-only inspection of a data directory, whether or not its node is running.
 
-It runs the same checks as startup, with the same code (`recovery.Replay`, `opening.fit`), but locks, writes,
-repairs and removes nothing, and reports corruption as a finding instead of failing.
+It runs the same checks as startup, with the same code (`recovery.Replay`, `opening.fit`), but changes
+nothing, and reports corruption as a finding instead of failing.
 
-A running node writes meanwhile, so apparent corruption is checked again a few times. It is certain only while
-no node can run, so the final check holds the lock.
+A running node's writes can look like corruption, so a failed check is repeated a few times. Corruption is
+certain only while no node is running, so the final check holds the directory's lock.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ UNCERTAIN: Final = (
     "A node uses the directory and changes its files while they are read, so this may be none: stop the node "
     "and look again before you do anything about it"
 )
-"""Replaces the remedy for corruption that was found while a node is running."""
+"""The advice shown instead of the usual remedy when corruption is found while a node is running."""
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something that an operator should know."""
+    """A problem or a notable fact that the inspection found."""
 
     damage: bool
-    """True when a node would not start because of it."""
+    """True if the finding is corruption that keeps a node from starting."""
     path: str
     offset: int | None
     problem: str
@@ -71,19 +71,19 @@ class Segment(msgspec.Struct):
     name: str
     length: int
     first_index: Index = 0
-    """Index of the segment's first live entry; 0 if it has none."""
+    """Index of the segment's first entry that was not overwritten; 0 if it has none."""
     last_index: Index = 0
     first_term: Term = 0
     last_term: Term = 0
     batches: int = 0
     used: int = 0
-    """Bytes up to the end of the last batch."""
+    """Bytes of the segment in use, up to the end of its last write batch."""
     examined: bool = False
     """False if this segment or an earlier one is corrupt."""
 
 
 class LogReport(msgspec.Struct):
-    """The write-ahead log."""
+    """What the inspection found in the write-ahead log."""
 
     segments: list[Segment]
     first_index: Index = 1
@@ -91,7 +91,7 @@ class LogReport(msgspec.Struct):
     terms: tuple[tuple[Index, Term], ...] = ()
     """(first index, term) of each run of entries of one term."""
     batch: int = 0
-    """Number of the last batch."""
+    """Sequence number of the log's last write batch."""
     hard_state: HardState = HardState()
     mark: CompactionMark = CompactionMark()
     """The last compacted entry; the log begins after it."""
@@ -99,18 +99,18 @@ class LogReport(msgspec.Struct):
     """The newest configuration in the log; None if it has none."""
     verdicts: list[Verdict] = []
     tail: list[EntrySummary] = []
-    """The first entries after the stored commit index and the checkpoint, where one that fails is found."""
+    """The first entries not known to be committed. An entry that raises when applied would be among them."""
 
 
 class StateReport(msgspec.Struct):
-    """The state on disk."""
+    """What the inspection found in the state on disk."""
 
     path: str
     installed: Index
     """The snapshot's index if the state was installed or restored; 0 if it was built locally."""
     files: int = 0
     size: int = 0
-    """Bytes of all files."""
+    """Total size of the state's files in bytes."""
     bookkeeping: StateMetadata | None = None
     """The state metadata; None before the first checkpoint. The name is a key in `balsadb inspect --json`."""
     configuration: Configuration | None = None
@@ -126,7 +126,7 @@ class Start(msgspec.Struct):
     configuration: Configuration | None
     """The current configuration; None if it is the initial one."""
     stateless: bool
-    """The log continues a state that is not there: only another node has it."""
+    """True if the state is missing or ends before the log begins, so that the node needs a snapshot."""
 
 
 class Report(msgspec.Struct):
@@ -134,16 +134,16 @@ class Report(msgspec.Struct):
 
     directory: str
     process: int | None
-    """Process that holds the directory; None when none is known to."""
+    """Pid of the process that holds the directory's lock; None if there is none or it is unknown."""
     meta: Meta | None = None
     log: LogReport | None = None
     state: StateReport | None = None
     start: Start | None = None
-    """None when a node would not start."""
+    """The position from which a node would start; None if it would refuse to start."""
     left_over: list[str] = []
-    """Files that the next start removes or resumes."""
+    """Leftover files of interrupted work, which the next start removes or resumes work on."""
     diverged: list[str] = []
-    """States that were replaced because they differed from the majority's (rule S10)."""
+    """Paths of the states that were set aside because they differed from the majority's (rule S10)."""
     findings: list[Finding] = []
     certain: bool = True
     """False if a node is running, so that apparent corruption may be a concurrent write."""
@@ -155,9 +155,9 @@ class Report(msgspec.Struct):
 
 
 def inspect(directory: str) -> Report:
-    """Look at a data directory.
+    """Inspect a data directory and return the report.
 
-    Raises UsageError when it is none, StorageError or OSError when it can't be looked at.
+    Raises UsageError if it is not a data directory, StorageError or OSError if it can't be read.
     """
     check_ours(directory, OsFiles())
     for look in range(LOOKS):
@@ -168,14 +168,14 @@ def inspect(directory: str) -> Report:
         except FileNotFoundError:
             if look == LOOKS - 1 or not os.path.isdir(directory):
                 raise
-            continue  # a running node has removed it meanwhile
+            continue  # a running node deleted a file while it was being inspected; try again
         if report.sound or report.process is None:
             break
     return report if report.sound else _confirmed(report)
 
 
 def _confirmed(report: Report) -> Report:
-    """Inspect again while holding the lock; if a node holds it, mark the findings as uncertain."""
+    """Inspect again under the directory's lock. If a node holds the lock, mark the findings as uncertain."""
     with at_rest(report.directory) as certain:
         if certain:
             return _Inspection(report.directory).report
@@ -189,11 +189,11 @@ def _confirmed(report: Report) -> Report:
 
 @contextmanager
 def at_rest(directory: str) -> Iterator[bool]:
-    """Yield whether no node is using a directory, and if so keep any from starting meanwhile."""
+    """Yield True and keep nodes from starting if no node is using the directory; else yield False."""
     try:
         lock = open(f"{directory}/LOCK", "rb")  # noqa: SIM115 - closed below
     except FileNotFoundError:
-        yield True  # a copy, for example
+        yield True  # without a LOCK file, as in a copied directory, no node is running
         return
     with lock:
         try:
@@ -205,7 +205,7 @@ def at_rest(directory: str) -> Iterator[bool]:
 
 
 class _NoRestart:
-    """A stand-in for the log, so that `fit` can't really drop it."""
+    """A stand-in for the log whose `restart` changes nothing on disk, so that `opening.fit` is read-only."""
 
     def restart(self, index: Index, term: Term) -> Recovered:
         return Recovered(HardState(term), index + 1, index, ((index, term),))
@@ -215,7 +215,7 @@ class _Inspection:
     """One pass over a data directory."""
 
     def __init__(self, directory: str) -> None:
-        os.listdir(directory)  # a directory that is not there is no finding
+        os.listdir(directory)  # raise for a missing directory, instead of reporting it as a finding
         self._group = f"{directory}/group-0"
         self.report = report = Report(directory, _holder(f"{directory}/LOCK"), findings=[], left_over=[])
         self._index = LogIndex()
@@ -268,14 +268,15 @@ class _Inspection:
         names: list[SegmentName] = []
         end: LogEnd | None = None
         try:
-            # Read `END` before the segments: a running node may advance, and the bound must not be newer.
+            # Read `END`, the lower bound for the log's end, before the segments. A running node may raise it,
+            # and a bound newer than the segments would look like lost entries.
             end = None if meta is None else read_end(directory, meta.store_id)
             names = segment_names(files, directory)
             if meta is not None:
                 check_present(directory, end, names)
         except DataError as error:
             self._damage(error)
-            # Show the files nevertheless.
+            # List the segment files in the report even though the log is corrupt.
             for text in filter(is_segment, files.list(directory)):
                 log.segments.append(Segment(text, os.path.getsize(f"{directory}/{text}")))
             return None
@@ -285,7 +286,7 @@ class _Inspection:
         try:
             if meta is None:
                 log.segments += [Segment(str(n), os.path.getsize(f"{directory}/{n}")) for n in names]
-                return None  # without META the checksums can't be checked
+                return None  # record checksums are seeded with the store id, which is in META
             recovered = self._replay(directory, names, replay, meta.store_id, log)
             check_reached(f"{directory}/{names[-1]}", end, replay)
             return recovered
@@ -319,7 +320,7 @@ class _Inspection:
         return recovered
 
     def _describe(self, log: LogReport, replay: Replay) -> None:
-        """Note what the log adds up to, as far as it was understood."""
+        """Fill in the log report from the part of the log that could be replayed."""
         index = replay.index
         log.first_index, log.last_index = max(index.first_index, replay.mark.index + 1), index.last_index
         log.terms, log.batch = replay.terms, replay.batch
@@ -348,7 +349,7 @@ class _Inspection:
     # ----------------------------------------------------------------- state
 
     def _state(self, directory: str) -> bool:
-        """Look at the state; False when it can't be read."""
+        """Add the state to the report. Return False if it is corrupt or unreadable."""
         pointer = f"{directory}/{POINTER}"
         names = OsFiles().list(directory)
         try:
@@ -358,7 +359,7 @@ class _Inspection:
             self._damage(error)
             return False
         if data is None:
-            return True  # the first start makes it
+            return True  # there is no state yet; the first start creates it
         state = self.report.state = StateReport(current.path, current.installed)
         try:
             with open_state(current) as store:
@@ -401,7 +402,8 @@ class _Inspection:
         if index < recovered.first_index - 1:
             problem = f"the state ends at entry {index} and the log begins at {recovered.first_index}"
             path, meta = f"{self._group}/state", self.report.meta
-            if meta is not None and not (meta.joined or "," in meta.cluster_text):  # the only member
+            # In a single-node cluster, no peer can send a snapshot.
+            if meta is not None and not (meta.joined or "," in meta.cluster_text):
                 self._damage(DataError(path, None, problem, "Put the state back: no other node has it"))
             else:
                 self._note(path, problem + "; the node fetches the state from the others")
@@ -437,7 +439,7 @@ def _term(terms: tuple[tuple[Index, Term], ...], index: Index) -> Term:
 def _holder(path: str) -> int | None:
     """Return the pid that holds the lock at `path`, from /proc/locks where that exists.
 
-    Probing the lock itself could make a node that starts at that moment think that another one runs.
+    Taking the lock to test it could make a starting node fail, as if another node were running.
     """
     try:
         inode = os.stat(path).st_ino

@@ -1,18 +1,18 @@
 """Turns a node's directory into that of the sole voter of its cluster, under a new cluster id (rule M4).
 
-This recovers a cluster that has permanently lost its majority. To the node it looks like an installed
-snapshot: its own state, with its whole log applied, sessions included, plus one more entry, the configuration
-of the new incarnation. So startup needs no special case, and
+This recovers a cluster that has permanently lost its majority. The new state is the node's own, sessions
+included, with its whole log applied and then one more entry, the new configuration. To the node it looks like
+an installed snapshot. So startup needs no special case, and
 
 * nodes that join later never get an entry with the old members or the old cluster id, because the log
   restarts after the snapshot. If the new configuration were just appended to the log, they would;
-* nodes of the old incarnation are refused by the new cluster id. It is listed as a former one, so that they
-  can be told why, and their ids are removed ones;
-* the term is above every term that any of the survivors knows, so nothing that was proposed before can count;
-* entries that were not known to be committed become so, since no other node is left to decide.
+* the other nodes of the old cluster are refused, because the cluster id differs. The configuration lists the
+  old cluster id, so that they can be told why, and marks their node ids as removed;
+* the term is above every term that any of the survivors knows, so no earlier proposal can take effect;
+* entries that were not known to be committed are committed, since no other node is left to decide.
 
-The recovery takes effect atomically, when `CURRENT` is switched. If the process is killed before or after
-that, the next start or recovery removes the leftovers or finishes the work.
+The recovery takes effect atomically, when `state/CURRENT` is switched to the new state. If the process is
+killed before or after that, the next start or recovery removes the leftovers or finishes the work.
 """
 
 from __future__ import annotations
@@ -44,20 +44,21 @@ READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries that are applied at a time."""
 CHECKPOINT_KEYS: Final = 4_096
 CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
-"""Changes that are written to the disk at a time, as by a node (`replica.limits`)."""
+"""Amount of buffered changes that triggers a checkpoint, as in a running node (`replica.limits`)."""
 
 
 def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: bytes) -> Configuration:
     """Make the chosen node the sole voter of the cluster `cluster_id`; return the new configuration.
 
-    `term` is one that no node of the old incarnation has. Raises UsageError when a process uses the
-    directory or when it is not any more as it was when it was chosen, DataError when it can't be trusted,
-    StorageError when a file operation fails. Nothing has happened then, or everything has.
+    `term` must be above every term of the old cluster. Raises UsageError when the directory is in use or its
+    log has changed since it was inspected, DataError when it is corrupt, StorageError when a file operation
+    fails. Even after an error, the recovery has taken effect either completely or not at all.
     """
     directory = DataDirectory.open(chosen.place, files, chosen.node, chosen.beginning)
     try:
         meta, states = directory.meta, StateDirectory(files, directory.state_path)
-        outgoing = f"{directory.group_path}/outgoing"  # a start removes what is left behind there
+        # Work in `outgoing/`, which a node empties at startup, so that a killed recovery leaves no garbage.
+        outgoing = f"{directory.group_path}/outgoing"
         shutil.rmtree(outgoing, ignore_errors=True)
         files.make_directories(outgoing)
         work = f"{outgoing}/recovered"
@@ -71,12 +72,12 @@ def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: byte
         finally:
             shutil.rmtree(outgoing, ignore_errors=True)
         states.switch(os.path.basename(fresh), held.index)
-        # From here on it is recovered. A start would do the rest, too.
+        # The recovery has now taken effect. If this process dies, the node's next start restarts the log.
         installed = states.current().installed
         wal, _ = open_log(files, directory.wal_path, meta.store_id, WalOptions(), held, installed)
         wal.close()
-        # With a `META` put back from an old copy, the recovered node could never start. No earlier proposal
-        # can arrive any more, so it is safe to raise the boot counter to the state's (rule P2).
+        # If `META` came from an old copy, its boot counter is below the one in the state, and the node would
+        # refuse to start. Raising it is safe, because no earlier proposal can arrive any more (rule P2).
         boot = next((boot for node, boot, _ in held.origins if node == meta.node_id), 0)
         directory.update_meta(
             msgspec.structs.replace(meta, cluster_id=new.cluster_id, boot=max(meta.boot, boot))
@@ -96,7 +97,7 @@ def _build(
     term: Term,
     cluster_id: bytes,
 ) -> tuple[Configuration, StateMetadata]:
-    """Make the state of the recovered node at `path`, out of the present state and log, which stay."""
+    """Build the recovered state at `path` from the current state and log, leaving both in place."""
     meta = directory.meta
     store = StateStore(current.path)
     try:
@@ -145,7 +146,7 @@ def _term_of(recovered: Recovered) -> Term:
 def _advance(
     path: str, wal: Wal, recovered: Recovered, meta: Meta, new: Configuration, term: Term
 ) -> StateMetadata:
-    """Bring the state at `path` to the end of the log and one entry further, the new configuration."""
+    """Apply the rest of the log to the state at `path`, and then an entry with the configuration `new`."""
     store = StateStore(path)
     try:
         machine = StateMachine(first_members(meta, recovered), store, store.metadata)
@@ -177,7 +178,7 @@ def _apply_some(
 
 
 def _bring(machine: StateMachine, store: StateStore) -> None:
-    """Write all changes since the last checkpoint."""
+    """Write the state machine's buffered changes to `store` as one checkpoint."""
     checkpoint = machine.freeze()
     while machine.store.key_count.count(checkpoint):
         pass

@@ -1,12 +1,12 @@
-"""What is left of a cluster that has lost its majority: the safest log, and what may be missing from it.
+"""Chooses the log from which to recover a cluster that has lost its majority, and tells what may be lost.
 
 The choice is that of an election (Raft paper, 5.4.1): the log whose last entry has the greatest term, and of
-those the longest one. Among logs of which every quorum has at least one, it holds every acknowledged entry,
-so such a recovery loses nothing. If the nodes that can't be read are a quorum, they may have acknowledged
-entries that no other node has.
+those the longest one. If the readable logs include at least one from every quorum, the chosen log holds every
+acknowledged entry, and the recovery loses nothing. If the unreadable nodes form a quorum, they may have
+acknowledged entries that no other node has.
 
-A log only counts when it certainly holds all that its node had acknowledged: a corrupt one, one that ends
-before its `END` bound, and that of a directory which was never admitted to vote do not.
+A log counts only if it certainly holds everything that its node acknowledged. That excludes a corrupt log,
+one that is shorter than its `END` file says, and that of a node which was never allowed to vote.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ NEVER_ADMITTED: Final = (
 
 
 class Survivor(msgspec.Struct, frozen=True):
-    """What one node of the cluster still has."""
+    """The log position and configuration of one node that is left of the cluster."""
 
     place: str
-    """Its directory, or the address of its server."""
+    """The node's data directory, or the address of its server."""
     node: NodeId = NO_NODE
     """The node's id; `NO_NODE` if it can't be read."""
     cluster_id: bytes = b""
     beginning: str = ""
-    """The `--cluster` text; tells clusters apart that have no id yet."""
+    """The node's `--cluster` value, which distinguishes clusters that have no id yet."""
     term: Term = 0
     vote: NodeId = NO_NODE
     last_index: Index = 0
@@ -46,9 +46,9 @@ class Survivor(msgspec.Struct, frozen=True):
     configuration: Configuration | None = None
     """The node's latest configuration, committed or not."""
     process: int | None = None
-    """Process that uses the directory now."""
+    """Pid of the process that holds the node's data directory, if any."""
     whole: bool = True
-    """Its log certainly holds all that the node had acknowledged."""
+    """True if the node's log certainly holds everything that the node acknowledged."""
     unfit: str = ""
     """Why the cluster can't be recovered from this node; empty if it can."""
 
@@ -59,21 +59,21 @@ class Survivor(msgspec.Struct, frozen=True):
 
 
 class Judgement(msgspec.Struct, frozen=True):
-    """What can be done with the survivors."""
+    """The survivor chosen for a recovery, and what the recovery may lose."""
 
     survivors: list[Survivor]
     chosen: Survivor | None
-    """The safest one; None when none is fit."""
+    """The usable survivor with the most up-to-date log; None if no survivor is usable."""
     configuration: Configuration
     """The chosen survivor's configuration."""
     missing: list[NodeId]
-    """Voters whose log was not read, or does not count."""
+    """Voters whose log was not read, or may lack entries that they acknowledged."""
     term: Term
     """The highest term that any survivor knows."""
 
     @property
     def majority(self) -> bool:
-        """Tell whether the logs that count are those of a quorum: started again, they elect a leader."""
+        """Tell whether the survivors with intact logs form a quorum that could elect a leader."""
         read = self._read
         quorum = all(_is_majority(half & read, half) for half in _halves(self.configuration))
         return quorum and self._longest
@@ -85,14 +85,15 @@ class Judgement(msgspec.Struct, frozen=True):
 
     @property
     def silent_majority(self) -> bool:
-        """Tell whether nodes that were not read may have decided without any of those that were."""
-        # A joint configuration may never have been committed. Then either half alone was enough.
+        """Tell whether the voters without an intact log could have committed entries on their own."""
+        # A joint configuration may never have been committed, so a majority of either its old or its new
+        # voters may have been enough to commit entries.
         read = self._read
         return any(_is_majority(half - read, half) for half in _halves(self.configuration))
 
     @property
     def contradicting(self) -> list[Survivor]:
-        """Survivors that know entries to be committed which the chosen log lacks: some disk has lost data."""
+        """Survivors whose commit index is beyond the chosen log's end, which means that a disk lost data."""
         chosen = self.chosen
         if chosen is None:
             return []
@@ -108,15 +109,15 @@ class Judgement(msgspec.Struct, frozen=True):
 
     @property
     def longer(self) -> list[Survivor]:
-        """Survivors with a longer log than the chosen one, which can't be used."""
+        """Survivors whose log is more up to date than the chosen one, but which are unfit for a recovery."""
         chosen = self.chosen
         return [] if chosen is None else [s for s in self.survivors if s.end > chosen.end]
 
     @property
     def _longest(self) -> bool:
-        """Tell whether the chosen log is the safest one of all, and not just of those that can be used.
+        """Tell whether no intact log is more up to date than the chosen one, even on an unfit survivor.
 
-        A node without its state votes, but not for a node with a shorter log, and can't be elected itself.
+        A survivor that has lost its state can't be elected, yet refuses its vote to nodes with older logs.
         """
         return not any(survivor.whole for survivor in self.longer)
 
@@ -134,7 +135,7 @@ def _is_majority(part: Collection[NodeId], half: Collection[NodeId]) -> bool:
 
 
 def judge(survivors: Sequence[Survivor]) -> Judgement:
-    """Choose the safest log. Raises UsageError when the survivors are not of one cluster."""
+    """Choose the most up-to-date usable log. Raises UsageError if the survivors' clusters differ."""
     survivors = _without_former(survivors)
     _check_one_cluster([survivor for survivor in survivors if survivor.whole])
     fit = [survivor for survivor in survivors if not survivor.unfit]
@@ -173,7 +174,8 @@ def _without_former(survivors: Iterable[Survivor]) -> list[Survivor]:
 
 
 def _check_one_cluster(survivors: Sequence[Survivor]) -> None:
-    # Those with an id first: one without could belong to the cluster of either of two others.
+    # Compare all survivors with one that has a cluster id, if there is any. One without an id could match two
+    # survivors whose ids differ.
     survivors = sorted(survivors, key=lambda survivor: not survivor.cluster_id)
     for survivor in survivors[1:]:
         first = survivors[0]
@@ -223,7 +225,7 @@ def survivor(report: Report) -> Survivor:
 
 
 def initial(meta: Meta) -> Configuration:
-    """Return the configuration before the first one in the log, as far as the node knows it."""
+    """Return the configuration that precedes the log's first one: `--cluster`, or empty for a joined node."""
     if meta.joined:
         return Configuration((), cluster_id=meta.cluster_id)
     parts = [part.partition("=") for part in meta.cluster_text.split(",")]

@@ -1,8 +1,8 @@
-"""Reading a node's data without touching it: the state on disk, and the keys as of the last committed entry.
+"""Read-only access to a node's data: the state on disk, and the keys as of the last committed entry.
 
-RocksDB and its wrapper write small files even when they only read. So a state is opened through a directory
-of links, which takes those writes and is removed afterwards. Its tables are held open meanwhile: a node that
-runs may remove them.
+RocksDB and its wrapper write small files even when they only read. So a state is opened through a temporary
+directory of symlinks, which receives those writes. The SST files are held open meanwhile, because a running
+node may delete them.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def read_file(path: str, bytes_max: int = -1) -> bytes:
 
 
 def read_end(directory: str, store_id: bytes) -> LogEnd | None:
-    """Read how far the log in `directory` certainly reached. Raises DataError when that can't be trusted."""
+    """Read the log's `END` file, a lower bound for its end; None if missing. Raises DataError if corrupt."""
     path = f"{directory}/{NAME}"
     try:
         data = read_file(path)
@@ -63,7 +63,7 @@ def read_end(directory: str, store_id: bytes) -> LogEnd | None:
 
 @contextmanager
 def open_state(current: Current | None) -> Iterator[StateStore | None]:
-    """Open a state for reading, leaving its directory as it is. None: there is none.
+    """Open a state for reading without changing its directory. Yield None if there is no state.
 
     Raises DataError if it is corrupt, or if a running node has replaced its files.
     """
@@ -97,7 +97,7 @@ def committed_machine(
 
     With `whole_log`, all entries are applied.
 
-    `group` is the directory of the Raft group. Raises DataError when log or state can't be trusted.
+    `group` is the directory of the Raft group. Raises DataError when the log or the state is corrupt.
     """
     with open_state(current) as store:
         metadata = None if store is None else store.metadata
@@ -113,9 +113,10 @@ def committed_machine(
 
 
 def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
-    """Return whose payloads count before the first configuration that the state or the log holds (rule P5).
+    """Return the origins whose payloads are applied until the first configuration entry (rule P5).
 
-    A node that joined later knows no initial members: for it they are all that ever were members.
+    These are the initial members. A node that joined later does not know them, and uses all current and
+    removed members instead.
     """
     if not meta.joined:
         return tuple(int(part.partition("=")[0]) for part in meta.cluster_text.split(","))
@@ -156,9 +157,9 @@ def read_entries(directory: str, index: LogIndex, first: Index, last: Index) -> 
 
 
 def apply_stored(machine: StateMachine, entry: Entry, skips: Mapping[Index, tuple[int, ...]]) -> None:
-    """Apply an entry of a stopped node, without what the verdicts in its log say to skip.
+    """Apply an entry from a stopped node's log, skipping the commands that verdicts exclude (`skips`).
 
-    Raises StoredEntryFailed when it fails.
+    Raises StoredEntryFailed if applying the entry raises.
     """
     try:
         apply_entry(machine, entry, skips.get(entry.index, ()))

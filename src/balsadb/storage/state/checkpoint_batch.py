@@ -1,7 +1,7 @@
 """A checkpoint as a list of RocksDB write batches, kept small because writing each holds the GIL.
 
-The event loop builds the batches in slices, and a worker thread writes them atomically (`StateStore.write`,
-rule C1).
+The event loop builds the batches a little at a time, and a worker thread writes them atomically
+(`StateStore.write`, rule C1).
 
 Keys on disk begin with a byte that says what they are:
 
@@ -32,13 +32,13 @@ EXPIRY: Final = b"x"
 EXPIRY_END: Final = b"y"
 
 PART_BYTES: Final = 32 * 1024
-"""A batch ends with the change that exceeds this size. RocksDB takes it within a tenth of a millisecond."""
+"""Target size of one write batch, which RocksDB writes within a tenth of a millisecond."""
 CHANGE_BYTES: Final = 64
-"""Bytes that a change counts for besides its value."""
+"""Estimated overhead of one put or delete, added to its value's length when sizing a batch."""
 
 
 def stored_key(name: bytes) -> bytes:
-    """Return the RocksDB key for a record's storage key. The mapping preserves order."""
+    """Return the RocksDB key for a storage key (`kv.store.key_encoding`). The mapping preserves order."""
     if name < FIRST_OTHER:
         return RECORD + name
     return NAMED_RECORD + name[len(NAMED) :] if name >= NAMED else RECORD + unquoted(name)

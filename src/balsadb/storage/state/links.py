@@ -1,8 +1,8 @@
-"""Snapshots of a running RocksDB, made of hard links to its tables.
+"""Snapshots of a running RocksDB, made of hard links to its SST files.
 
-A table is immutable once the manifest lists it, and exists until a later manifest drops it. So the tables are
-linked, then the manifest is copied, then any tables created meanwhile are linked. RocksDB can do this itself,
-but rocksdict holds the GIL while it waits for the disk.
+An SST file is immutable once the manifest lists it, and exists until a later manifest drops it. So the SST
+files are linked, then the manifest is copied, then any SST files created meanwhile are linked. RocksDB can do
+this itself, but its Python binding, rocksdict, would hold the GIL while it waits for the disk.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ _WRAPPER: Final = "rocksdict-config.json"
 def link_state(source: str, target: str, link: Callable[[str, str], None]) -> None:
     """Populate `target` with everything needed to open the current state of `source`.
 
-    `link(source, target)` creates one link. The result may include tables that the manifest does not list. If
-    opening it shows that a listed table is missing, a compaction won the race: try again.
+    `link(source, target)` creates one link. The result may include SST files that the manifest does not list.
+    If opening it shows that a listed file is missing, a compaction deleted that file before it was linked,
+    and the caller should try again.
     """
     linked: set[str] = set()
     _link_tables(source, target, link, linked)
@@ -38,7 +39,7 @@ def link_state(source: str, target: str, link: Callable[[str, str], None]) -> No
 def _link_tables(source: str, target: str, link: Callable[[str, str], None], linked: set[str]) -> None:
     for name in os.listdir(source):
         if name.endswith(TABLE) and name not in linked:
-            with contextlib.suppress(FileNotFoundError):  # a compaction has just deleted it
+            with contextlib.suppress(FileNotFoundError):  # a compaction may have just deleted the file
                 link(f"{source}/{name}", f"{target}/{name}")
                 linked.add(name)
 

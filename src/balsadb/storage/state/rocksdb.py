@@ -1,12 +1,12 @@
-"""The state on disk: RocksDB, to which each checkpoint adds a table (`checkpoint_batch`).
+"""The state on disk: RocksDB, to which each checkpoint adds an SST file (`checkpoint_batch`).
 
-    group-0/state/CURRENT     name of the directory in use, and the index at which it was installed (0: it was
-                              not); replaced in one step (rule C4)
+    group-0/state/CURRENT     name of the state directory in use, and the index of the snapshot that it was
+                              installed from (0 if built locally); replaced atomically (rule C4)
     group-0/state/<name>/     a RocksDB
-    group-0/diverged/<index>/ one that was replaced because it differed from the majority's (rule S10)
+    group-0/diverged/<index>/ a state that was replaced because it differed from the majority's (rule S10)
 
-RocksDB's own WAL is disabled: after a crash it holds the newest checkpoint that was written, whole, and the
-entries after it are applied again from the Raft log (rule C1).
+RocksDB's own WAL is disabled: after a crash, the database holds the last complete checkpoint, and the later
+entries are applied again from the Raft log (rule C1).
 
 RocksDB works on its own files, not through `Files`; a simulated node has `sim.env.state` in its place.
 """
@@ -67,14 +67,14 @@ DIVERGED_KEPT = 2
 BLOCK_CACHE_BYTES = 32 * 1024 * 1024
 """Default size of RocksDB's block cache."""
 NEXT_CHECKPOINT = "next-cut"
-"""Name of a file that older versions made for each checkpoint, and that one may have left behind."""
+"""Name of a temporary checkpoint file that older releases may have left behind. It is deleted at open."""
 PART_REST_SECONDS = 0.0001
-"""Pause after each part of a checkpoint."""
+"""Pause after each write batch of a checkpoint, which lets other threads take the GIL."""
 LEVEL0_COMPACTION_FILES = 16
 """Level-0 files (one per checkpoint) that trigger a compaction.
 
-A compaction may rewrite the whole state: with a million keys, 8 files cost nearly twice as much and 4 six
-times. But a lookup must check each file.
+A compaction may rewrite the whole state. With a million keys, a threshold of 8 makes compaction nearly twice
+as costly, and 4 six times as costly. A higher threshold slows lookups, which check each level-0 file.
 """
 LEVEL0_SLOWDOWN_FILES = 48
 LEVEL0_STOP_FILES = 64
@@ -88,9 +88,9 @@ waited for 150 ms.
 STATE_FILES_MIN, STATE_FILES_MAX = 256, 4096
 """Bounds on the number of files that the state store keeps open."""
 STATE_FILES_SHARE = 1 / 8
-"""Within those bounds, the state store's share of the process's open file limit."""
+"""The state store's share of the process's open file limit, clamped to STATE_FILES_MIN..STATE_FILES_MAX."""
 SPACE_FILES_SHARE = 1 / 4
-"""The share of those descriptors that `SpaceKeeper` uses to free deleted files gradually."""
+"""The share of the state store's file descriptors that `SpaceKeeper` uses to free deleted files gradually."""
 TABLE_FORMAT = 6
 """RocksDB's table format version.
 
@@ -102,21 +102,22 @@ BLOOM_BITS = 10
 COMPACTION_BYTES_MAX = 800 * 1024 * 1024
 """Compaction rate limit in bytes per second.
 
-RocksDB lowers it to a twentieth when that is enough. Unlimited, compaction took half a CPU and all of the
-disk for seconds.
+RocksDB's auto-tuning lowers it to as little as a twentieth while compaction keeps up. Unlimited, compaction
+took half a CPU and all of the disk for seconds.
 """
 COMPACTION_SLICE_US = 10_000
 COMPACTION_FAIRNESS = 10
-"""RocksDB's default: one in ten low-priority requests goes first."""
+"""The rate limiter's fairness, at RocksDB's default: compactions go before flushes one time in ten."""
 
 COMPACTION_NICENESS = 10
 """Niceness of the compaction threads relative to the event loop.
 
-On busy CPUs they get a tenth of one instead of half. With 19 they were starved and fell seconds behind.
+When they compete with the event loop for a CPU, they get a tenth of it instead of half. At niceness 19 they
+were starved and fell seconds behind.
 """
 
 COPIES_TRIED = 5
-"""Attempts at a snapshot. One fails only if compactions delete a table before it is linked."""
+"""Attempts at making a snapshot. An attempt fails if a compaction deletes an SST file before it is linked."""
 
 STALL_SECONDS = 0.05
 """Pause before retrying a write during a RocksDB write stall."""
@@ -125,7 +126,7 @@ STALLED = "Write stall"
 CHECKPOINT_BYTES_MAX = 1 << 34
 """Memtable size. It is huge so that RocksDB never flushes part of a checkpoint automatically."""
 KEYS_AT_ONCE = 8
-"""Keys that are looked up in one call. RocksDB returns all their values, and each may have 8 MiB."""
+"""Keys per RocksDB lookup in `count_present`. It is small because each returned value may have 8 MiB."""
 SLICE_BYTES = 4 * 1024 * 1024
 """A range read ends after this many bytes of keys and values, however few keys it has found."""
 _THREADS = "/proc/self/task"
@@ -149,7 +150,7 @@ def is_record(key: bytes) -> bool:
 
 
 class StateStore:
-    """An open state directory. Reads on the event loop, everything else in worker threads."""
+    """An open RocksDB state. Reads may run on the event loop; all other calls belong in worker threads."""
 
     def __init__(
         self,
@@ -161,8 +162,8 @@ class StateStore:
     ) -> None:
         """Open the RocksDB at `path`, making it when there is none.
 
-        Raises DataError when it is corrupt, StorageError when a system call fails. With `read_only` no byte
-        in the directory changes, and it must be there. `name` is what messages call the directory.
+        Raises DataError when it is corrupt, StorageError when a system call fails. With `read_only`, the
+        database must exist and is not modified. `name` replaces `path` in error messages.
         """
         self.path = path
         self._name = name or path
@@ -199,11 +200,11 @@ class StateStore:
         return None if data is None else decode_record(data)
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
-        """Return the records of keys, in their order. Other threads run meanwhile (rule R5)."""
+        """Return the records of `keys`, in the same order. The lookup releases the GIL (rule R5)."""
         return read_records(keys, self._find)
 
     def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of the keys are there."""
+        """Return how many of `keys` exist."""
         starts = range(0, len(keys), KEYS_AT_ONCE)
         return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
 
@@ -221,7 +222,7 @@ class StateStore:
         return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all sessions, encoded, by their ids."""
+        """Yield the id and the encoded data of each session."""
         for key, value in self._range(SESSION, SESSIONS_END):
             yield key[len(SESSION) :], value
 
@@ -234,10 +235,14 @@ class StateStore:
                 break
             yield key, cursor.value()
             cursor.next()
-        self._do("read", cursor.status)  # a corrupt block ends the loop silently
+        # A corrupt block ends the iteration silently, so check the cursor's status.
+        self._do("read", cursor.status)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return keys from `start` on, each with its expiry time or 0, and the next key (None at the end)."""
+        """Return up to `count` keys from `start` on, and the key at which to continue (None at the end).
+
+        Each key is paired with its expiry time, which is 0 if it has none.
+        """
         found: list[tuple[bytes, int]] = []
         cursor = self._do("read", self._database.iter)
         cursor.seek(stored_key(start))
@@ -297,9 +302,9 @@ class StateStore:
     def write(self, checkpoint: CheckpointBatch) -> int:
         """Write a checkpoint atomically and durably, and return its size. Runs in a worker thread.
 
-        The checkpoint stays in the memtable until it is flushed as one table, and no part may reach the disk
-        earlier. So an interrupted process must not close RocksDB, which would flush the partial checkpoint.
-        Raises LocalFault, after which nothing more can be written.
+        The checkpoint stays in the memtable until it is flushed as one SST file, and no part may reach the
+        disk earlier. So an interrupted process must not close RocksDB, which would flush the partial
+        checkpoint. Raises LocalFault, after which nothing more can be written.
         """
         with self._writing:
             self._whole = False
@@ -331,7 +336,7 @@ class StateStore:
                 time.sleep(STALL_SECONDS)
 
     def _is_writing(self) -> bool:
-        """Tell whether RocksDB writes tables now, or soon."""
+        """Tell whether a checkpoint is being written, or a compaction is running or pending."""
         names = ("num-running-compactions", "compaction-pending")
         return not self._whole or any(self.properties(names).values())
 
@@ -364,7 +369,7 @@ class StateStore:
         raise AssertionError("unreachable")
 
     def _remove_others(self) -> None:
-        """Remove tables that the manifest does not list: unfinished or already compacted ones."""
+        """Remove the SST files that the manifest does not list: unfinished or already compacted ones."""
         ours = {str(file["name"]).lstrip("/") for file in self._database.live_files()}
         for name in os.listdir(self.path):
             if name.endswith(TABLE) and name not in ours:
@@ -386,7 +391,7 @@ class StateStore:
     def properties(self, names: Sequence[str]) -> dict[str, int]:
         """Return RocksDB's integer properties by name; unknown ones are omitted.
 
-        For names see the `rocksdb::DB::Properties` of its documentation. A few microseconds each.
+        The names are those of `rocksdb::DB::Properties`. Reading one takes a few microseconds.
         """
         values = {name: self._database.property_int_value(f"rocksdb.{name}") for name in names}
         return {name: value for name, value in values.items() if value is not None}
@@ -403,15 +408,16 @@ class StateStore:
 
 
 def _keep_alive(database: Rdict, *, no_longer: bool = False) -> None:
-    """Leak a reference, so that the database is not closed even at interpreter exit."""
+    """Leak a reference, so that even interpreter exit does not close the database; `no_longer` undoes it."""
     change = ctypes.pythonapi.Py_DecRef if no_longer else ctypes.pythonapi.Py_IncRef
     change(ctypes.py_object(database))
 
 
 def _lower_thread_priority() -> None:
-    """Lower the priority of RocksDB's threads. Call it repeatedly, since they are started on demand."""
+    """Lower the priority of RocksDB's threads. Call this repeatedly, since RocksDB starts them on demand."""
     nice = os.getpriority(os.PRIO_PROCESS, os.getpid()) + COMPACTION_NICENESS
-    with contextlib.suppress(OSError):  # other systems have no such directory, and a thread may have ended
+    # /proc/self/task exists only on Linux, and a thread may end during the loop.
+    with contextlib.suppress(OSError):
         for thread in os.listdir(_THREADS):
             with open(f"{_THREADS}/{thread}/comm", "rb") as file:
                 if file.read(len(_ROCKSDB)) == _ROCKSDB:
@@ -457,7 +463,7 @@ def make_durable(files: Files, directory: str) -> None:
 
 
 class Current(NamedTuple):
-    """The state in use."""
+    """The state directory that the `CURRENT` file points to."""
 
     path: str
     installed: Index
@@ -467,8 +473,9 @@ class Current(NamedTuple):
 def read_pointer(path: str, data: bytes | None, names: Iterable[str] = ()) -> Current:
     """Return the state that the pointer file at `path` selects. `data` is its content, None if missing.
 
-    `names` are the entries of its directory. Raises DataError if the pointer contradicts them, because
-    startup deletes all other states, and one of them may be the only copy of the data.
+    `names` are the entries of its directory. Raises DataError if the pointer is malformed, or if states exist
+    and the selected one is not among them: startup would delete them, and one may be the only copy of the
+    data.
     """
     directory = os.path.dirname(path)
     states = {name for name in names if name.isdigit()}
@@ -493,11 +500,11 @@ class StateDirectory:
         self._block_cache_bytes = block_cache_bytes
 
     def open(self, path: str) -> StateStore:
-        """Open a state to work with."""
+        """Open the state at `path` for reading and writing."""
         return StateStore(path, block_cache_bytes=self._block_cache_bytes)
 
     def current(self) -> Current:
-        """Return which state is in use, making the pointer for a first one when there is none."""
+        """Return the state in use. On the first start, create the `CURRENT` file that points to it."""
         files, pointer = self._files, f"{self.path}/{POINTER}"
         files.make_directories(self.path)
         names = files.list(self.path)

@@ -1,11 +1,12 @@
 """The files of snapshot transfers: offering a snapshot, and receiving one in `incoming/`.
 
     group-0/outgoing/<index>/    a hard-linked snapshot, kept while a follower needs it
-    group-0/incoming/OFFER       the offer of the snapshot being received
+    group-0/incoming/OFFER       index, term and file list of the snapshot being received
     group-0/incoming/files/      the files received so far
 
 Everything here runs in worker threads. A received snapshot becomes current only when every file is verified
-and durable, and the pointer is switched (`StateDirectory.switch`, rule C4). Until then the old state stays.
+and durable, and `state/CURRENT` is switched (`StateDirectory.switch`, rule C4). Until then the old state
+stays.
 """
 
 from __future__ import annotations
@@ -41,7 +42,8 @@ class Outgoing:
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
         copy = store.copy_to(directory)
         try:
-            metadata = copy.metadata  # the snapshot's own, never the running node's (rule C2)
+            # Read from the snapshot, since the running node may be further ahead (rule C2).
+            metadata = copy.metadata
         finally:
             copy.close()
         if metadata is None:
@@ -84,7 +86,8 @@ class Incoming:
         for position, file in enumerate(self.offer.files):
             length = self._length(file.name)
             if length > file.length:
-                length = -1  # restart the file; its first chunk truncates it
+                # The file is longer than offered, so receive it again; its first chunk truncates it.
+                length = -1
             if length < file.length:
                 return Resume(position, max(length, 0))
         return Resume(len(self.offer.files), 0)
@@ -103,11 +106,11 @@ class Incoming:
 
     @property
     def complete(self) -> bool:
-        """Tell whether all bytes are there."""
+        """Tell whether the whole snapshot has been received."""
         return self.resume.file == len(self.offer.files)
 
     def verify(self) -> None:
-        """Check every file against its checksum and make it durable. Raises DataError and starts over."""
+        """Sync and checksum every file. On a mismatch, delete the received files and raise DataError."""
         for file in self.offer.files:
             found = self._sync(file.name)
             if found != file:
@@ -140,7 +143,9 @@ class Incoming:
 
     def _goes_on(self) -> bool:
         if not os.path.isdir(f"{self._path}/files"):
-            return False  # a crash came after the move and before the switch
+            # No transfer was started, or a crash came after its files were moved and before they became the
+            # current state.
+            return False
         try:
             with open(f"{self._path}/OFFER", "rb") as source:
                 return source.read() == msgspec.msgpack.encode(self.offer)
@@ -157,7 +162,7 @@ class Incoming:
             target.write(msgspec.msgpack.encode(self.offer))
 
     def _length(self, name: str) -> int:
-        """Return how much of a file is there; -1 for nothing."""
+        """Return the number of bytes received of a file; -1 if the file does not exist."""
         try:
             return os.path.getsize(self._name(name))
         except FileNotFoundError:

@@ -1,10 +1,12 @@
 """The in-memory index from log entries to file positions: eight bytes per entry.
 
-Per segment two arrays of 32-bit numbers hold offset and length of the live entries. An entry that was
-overwritten (rule W2) is forgotten here and stays in its file. An overwrite always drops a whole suffix, so
-each segment holds at most one run of consecutive indexes, and the runs follow one another without a gap.
+For each segment, two arrays of 32-bit numbers hold the offsets and lengths of its entries. An entry that a
+new leader has overwritten (rule W2) stays in its file but is dropped from the index. An overwrite always
+drops a whole suffix, so each segment holds at most one run of consecutive indexes, and the runs follow one
+another without a gap.
 
-The event loop changes the index while worker threads look entries up; a lock, held for no I/O, guards both.
+The event loop changes the index while worker threads look entries up; a lock guards both, and is never held
+during I/O.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ class Extent(NamedTuple):
 
 
 class _Run:
-    """The live entries of one segment."""
+    """The offsets and lengths of one segment's entries, excluding overwritten ones."""
 
     __slots__ = ("first", "lengths", "offsets", "path")
 
@@ -40,7 +42,7 @@ class _Run:
 
 
 class LogIndex:
-    """Finds entries by index."""
+    """Maps log indexes to positions in segment files."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -61,7 +63,7 @@ class LogIndex:
     def places(self) -> list[tuple[str, Index, Index]]:
         """Return each segment's path, first and last index, oldest first.
 
-        For a segment without live entries, last is first - 1.
+        If a segment has no entries in the index, its last index is its first index minus 1.
         """
         with self._lock:
             return [(run.path, run.first, run.first + len(run.offsets) - 1) for run in self._runs]
@@ -79,7 +81,7 @@ class LogIndex:
             self._runs.append(_Run(path, self._next))
 
     def extend(self, first: Index, offsets: Iterable[int], lengths: Iterable[int]) -> None:
-        """Note entries in the newest segment, from index `first` on; what was there is dropped."""
+        """Add entries in the newest segment, from index `first` on, replacing any old ones from there."""
         with self._lock:
             if first != self._next:
                 self._truncate(first)
@@ -102,7 +104,8 @@ class LogIndex:
     def locate(self, first: Index, last: Index, bytes_max: int) -> Extent | None:
         """Find entries from `first` on, at most to `last`, that lie in one file within `bytes_max` bytes.
 
-        One entry is always found. None when `first` is not in the log (it was overwritten, or compacted).
+        The first entry is included even if it exceeds `bytes_max`. Returns None when `first` is not in the
+        log (it was overwritten, or compacted).
         """
         with self._lock:
             for run in reversed(self._runs):
@@ -134,14 +137,14 @@ class LogIndex:
 
     @property
     def bytes(self) -> int:
-        """Bytes from the first to the last entry of each file, together."""
+        """Size of the log: the bytes from the first to the last entry of each segment, summed."""
         with self._lock:
             return sum(
                 run.offsets[-1] + run.lengths[-1] - run.offsets[0] for run in self._runs if run.offsets
             )
 
     def drop_before(self, first: Index) -> list[str]:
-        """Forget the oldest segments, which end before `first`; returns their files, oldest first."""
+        """Forget the old segments whose entries all precede `first`, and return their paths, oldest first."""
         with self._lock:
             runs = self._runs
             count = 0

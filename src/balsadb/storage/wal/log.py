@@ -8,7 +8,7 @@ One write is in flight at a time (rule W3):
 
 `plan` and `complete` touch memory only, `execute` touches files only. `read`, `prepare`, `collect` and
 `note_end` may run in worker threads at any time, concurrently with all others. After a failed write or sync
-the object refuses everything: what is on disk is in doubt then, and only a recovery in a new process can tell
+all further reads and writes fail, because only recovery in a new process can tell what reached the disk
 (rule W4).
 """
 
@@ -38,26 +38,28 @@ from balsadb.storage.wal.recovery import REPLACE, RESTORE, Replay, in_force
 from balsadb.storage.wal.segments import SegmentMaker, SegmentName
 
 FIRST_SEGMENT_BYTES: Final = 1 << 20
-"""A new log begins with a small segment, so that a first start does not wait; each next one is up to
-`SEGMENT_GROWTH` times as large, until they have the size of the options."""
+"""Size of a new log's first segment, which is small so that the first start is quick.
+
+Each later segment is `SEGMENT_GROWTH` times as large as the previous one, up to `WalOptions.segment_bytes`.
+"""
 SEGMENT_GROWTH: Final = 4
 LARGE_WRITE_BYTES: Final = 64 * 1024
-"""While writes are this large, the next segment is only preallocated.
+"""While writes are at least this large, the next segment is preallocated instead of filled with zeros.
 
-Zero-filling it would cost more than the metadata update that each write to new blocks needs.
+For such writes, zero-filling would cost more than it saves in file system metadata updates.
 """
 SEGMENT_BYTES_MAX: Final = 1 << 31
-"""Offsets are kept as 32-bit numbers."""
+"""Maximum size of a segment, because `LogIndex` stores file offsets as 32-bit numbers."""
 
 
 @dataclass
 class WalOptions:
-    """Sizes of a log."""
+    """Tuning options of the write-ahead log."""
 
     segment_bytes: int = 16 * 1024 * 1024
-    """Length of a full-grown segment file. A batch that is larger gets a segment of its own size."""
+    """Maximum length of a segment file, except that a larger write batch gets a segment of its own size."""
     tail_bytes_max: int = 4 * 1024 * 1024
-    """Bytes of the newest entries that a start reads for the memory cache."""
+    """Maximum bytes of the newest entries that are loaded into the entry cache at startup."""
     fill_rest_seconds: float = 0.0
     """Pause between two steps of zero-filling the next segment."""
 
@@ -102,7 +104,7 @@ class WalWrite:
         start: LogStart | None,
     ) -> None:
         self.number = number
-        """The `WriteBatch`'s number, for `Node.persisted`."""
+        """The number of the Raft core's `WriteBatch`, which is passed to `Node.persisted` after the sync."""
         self.buffers = buffers
         self.offset = offset
         self.length = length
@@ -117,10 +119,10 @@ class WalWrite:
 
 
 class Wal:
-    """The log of one Raft peer. `open` makes one; the module's docstring says which thread may call what."""
+    """A node's write-ahead log. Create it with `open`; the module docstring has the threading rules."""
 
     def __init__(self, files: Files, directory: str, store_id: bytes, options: WalOptions) -> None:
-        """Prepare an object; `open` completes it."""
+        """Initialize the fields without any I/O. Use `open`, which also recovers the log."""
         if not SECTOR_BYTES < options.segment_bytes <= SEGMENT_BYTES_MAX:
             raise ValueError(f"segment_bytes {options.segment_bytes} is not in 513..{SEGMENT_BYTES_MAX}")
         self._files = files
@@ -133,13 +135,13 @@ class Wal:
         self._index = LogIndex()
         self._end_file: EndFile | None = None
         self._file: File | None = None
-        """The newest segment. Changed by `execute` only."""
+        """The newest segment's file. While the log is open, only `execute` replaces it."""
         self._length = 0
         """Length of the newest segment's file."""
         self._end = 0
         """Offset of the next batch in the newest segment."""
         self._newest_bytes = 0
-        """Length of the newest batch."""
+        """Length in bytes of the most recently written batch."""
         self._sequence = 0
         self._batch = 0
         self._hard_state = HardState()
@@ -167,7 +169,7 @@ class Wal:
             raise
 
     def close(self) -> None:
-        """Close the files. The caller has waited for the write in flight; `prepare` is interrupted."""
+        """Close the files, interrupting a running `prepare`. No write may be in flight."""
         self._failure = self._failure or "the log is closed"
         self._maker.close()
         if self._end_file is not None:
@@ -202,7 +204,8 @@ class Wal:
             self._make_certain(file, data, replay)
         for left_over in filter(segments.is_temporary, files.list(directory)):
             files.remove(f"{directory}/{left_over}")
-        # A segment's name may not be durable yet, and what follows relies on it.
+        # A killed process may have renamed a segment without syncing the directory. Sync it before relying on
+        # that segment.
         files.sync_directory(directory)
         if not names:
             end_file.note(LogEnd())
@@ -228,8 +231,8 @@ class Wal:
 
         The newest batch may have been read from the page cache only: the process was killed before its sync,
         or the sync failed, after which the kernel marks the pages clean though they never reached the disk.
-        Rewriting them makes the sync effective in both cases. Likewise for the zeros after it: they replace a
-        torn batch, which an interrupted recovery may have zeroed in the page cache only.
+        Rewriting the batch makes the sync effective in both cases. The zeros after the batch are rewritten
+        too, because an interrupted recovery may have zeroed a torn batch there in the page cache only.
         """
         if replay.newest_batch is not None:
             start, stop = replay.newest_batch
@@ -256,7 +259,7 @@ class Wal:
     # ------------------------------------------------------------------------------- writing
 
     def plan(self, batch: WriteBatch) -> WalWrite:
-        """Decide what bytes go where. On the event loop; only when no write is in flight."""
+        """Encode a batch and choose its file position. Call on the event loop, with no write in flight."""
         self._check()
         if self._flying is not None:
             raise InvariantError(f"write {batch.number} is planned while {self._flying.number} is under way")
@@ -269,7 +272,7 @@ class Wal:
                 f"the log has {self._mark.index + 1}..{self._index.last_index}"
             )
         if state is not None:
-            buffers.append(self._codec.hard_state(state))  # rule W2: after the entries
+            buffers.append(self._codec.hard_state(state))  # the hard state follows the entries (rule W2)
         if (start := batch.start) is not None:
             if entries or start.index < self._mark.index:
                 raise InvariantError(
@@ -311,10 +314,10 @@ class Wal:
         return NewSegment(header, bytes_min=SECTOR_BYTES + length, bytes_wanted=self._next_length())
 
     def execute(self, write: WalWrite, before_sync: Callable[[], object] | None = None) -> None:
-        """Write and sync: one `pwritev` and one `fdatasync`, but for a new segment. In the sync thread.
+        """Write and sync a planned batch, first creating a new segment if needed. Runs in the sync thread.
 
-        `before_sync` is called between the two. Raises StorageError; the log refuses everything afterwards
-        (rule W4).
+        The batch takes one `pwritev` and one `fdatasync`, and `before_sync` is called between the two. Raises
+        StorageError, after which all reads and writes of the log fail (rule W4).
         """
         self._check()
         try:
@@ -323,7 +326,7 @@ class Wal:
                 assert self._file is not None
                 self._file.close()
                 self._file = new.file
-                # rule W5: from here on, losing this segment must be detected.
+                # Record the new segment in the `END` file, so that its loss would be detected (rule W5).
                 assert self._end_file is not None
                 self._end_file.note(LogEnd(new.header.sequence, new.header.batch))
             assert self._file is not None
@@ -366,7 +369,7 @@ class Wal:
 
     @property
     def collect_due(self) -> bool:
-        """Tell whether `collect` should be called now."""
+        """Tell whether there are compacted segments for `collect` to remove."""
         return bool(self._obsolete) and self._failure is None
 
     def collect(self) -> None:
@@ -393,13 +396,13 @@ class Wal:
 
     @property
     def prepare_due(self) -> bool:
-        """Tell whether `prepare` should be called now: some of the newest segment is used."""
+        """Tell whether `prepare` is due: the newest segment is an eighth full, and there is no spare."""
         return self._end * 8 > self._length and not self._maker.has_spare and self._failure is None
 
     def prepare(self) -> None:
         """Make the next segment's file. In a worker thread, concurrently with all other calls.
 
-        Raises StorageError; the log refuses everything afterwards, unless it was being closed.
+        Raises StorageError; all reads and writes of the log fail afterwards.
         """
         self._check()
         try:
@@ -409,7 +412,7 @@ class Wal:
             raise
 
     def _rest(self, filled: float) -> None:
-        """Throttle zero-filling while it is more than twice as far along as the current segment's use."""
+        """Pause zero-filling if the fraction `filled` is over twice the newest segment's used fraction."""
         if filled * self._length > 2 * self._end:
             time.sleep(self._options.fill_rest_seconds)
 
@@ -427,14 +430,15 @@ class Wal:
     def note_end(self, lost: Index = 0) -> None:
         """Durably record the end of the log, so that a later loss of its tail is detected (rule W5).
 
-        `lost` names an entry that this node had acknowledged and lacks, if a leader has found one. In a
-        worker thread, concurrently with all other calls. Raises StorageError; the log refuses everything
-        afterwards.
+        If a leader has found that this node lost an entry that it had acknowledged, `lost` is that entry's
+        index. Runs in a worker thread, concurrently with all other calls. Raises StorageError, after which
+        all reads and writes of the log fail.
         """
         self._check()
         assert self._end_file is not None
         try:
-            # The two numbers may be read at different moments; each is a valid lower bound by itself.
+            # The event loop may change `_sequence` and `_batch` between the two reads. That is harmless: each
+            # is a valid lower bound by itself.
             self._end_file.note(LogEnd(self._sequence, self._batch, lost))
         except BaseException as error:
             self._failure = self._failure or str(error)
@@ -443,11 +447,11 @@ class Wal:
     # ------------------------------------------------------------------------------- reading
 
     def read(self, first: Index, last: Index, bytes_max: int) -> list[Entry]:
-        """Read entries back, from `first` on, at most to `last` and within `bytes_max` bytes, at least one.
+        """Read entries from `first` up to `last`, limited to `bytes_max` bytes but always at least one.
 
         In a worker thread, concurrently with all other calls. The result stops at a segment boundary. It is
         empty when `first` is not in the log any more: it was overwritten or compacted since the caller asked.
-        Raises DataError when the bytes are not what was written there.
+        Raises DataError when an entry is corrupt.
         """
         self._check()
         extent = self._index.locate(first, last, bytes_max)
@@ -458,7 +462,7 @@ class Wal:
         except (StorageError, DataError):
             now = self._index.locate(first, first, bytes_max)
             if now is None or now.path != extent.path:
-                return []  # compacted since it was found; the file is removed, or is just being freed
+                return []  # the entry was compacted after the lookup, and its segment is being deleted
             raise
 
     def _read_extent(self, extent: Extent, first: Index) -> list[Entry]:
@@ -488,7 +492,7 @@ class Wal:
 
 
 def segment_names(files: Files, directory: str) -> list[SegmentName]:
-    """List the segments in order. Raises DataError for a gap or a name that is not ours."""
+    """List the segments in order. Raises DataError for a missing segment or a malformed name."""
     names = []
     for text in filter(segments.is_segment, files.list(directory)):
         name = segments.parse_name(text)
@@ -504,7 +508,7 @@ def segment_names(files: Files, directory: str) -> list[SegmentName]:
 
 
 def check_header(path: str, name: SegmentName, store_id: bytes, data: bytes) -> SegmentHeader:
-    """Return a segment's header. It was synced before the segment got its name, so it is never torn."""
+    """Validate and return a segment's header. It can't be torn: it is synced before the file is renamed."""
     try:
         header = records.decode_segment_header(data)
     except records.UnknownVersion as error:

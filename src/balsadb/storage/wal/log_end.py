@@ -1,15 +1,15 @@
 """The `END` file: a durable lower bound for the end of the log (rule W5).
 
-The newest segment deleted, or the newest batches read back as zeros, leave a log that looks like one that
-ended earlier. The node would start with an older log and an older vote than it had. So a lower bound for the
-end of the log lies in a file of its own, `END`, and a log that ends before it is corrupt. The bound is raised
+If the newest segment is deleted, or the newest writes read back as zeros, the log looks valid but shorter.
+The node would start with an older log and an older vote than it had. So a lower bound for the end of the log
+is kept in a separate file, `END`, and a log that ends before the bound is corrupt. The bound is raised
 
 * before the first batch of a new segment is written, so that no segment can vanish unnoticed;
 * soon after each write, asynchronously: a few times a second at most;
 * at a clean stop, so that nothing can be lost unnoticed while a node is down.
 
-It is never ahead of what is durable. The file has two sectors, which are written alternately, so that a torn
-write leaves the previous bound intact.
+The bound is never ahead of what is durable. The file has two sectors, which are written alternately, so that
+a torn write leaves the previous bound intact.
 """
 
 from __future__ import annotations
@@ -42,10 +42,12 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
     sequence: int = 0
     """Sequence number of the newest segment known to have existed; 0 before the first."""
     batch: int = 0
-    """Number of the newest batch that certainly is on disk."""
+    """Sequence number of the newest write batch that is known to be durable."""
     lost: int = 0
-    """Index of an entry that this node had acknowledged and lacks, as a leader has found out; 0: none is
-    known. Such a node never starts again."""
+    """Index of an entry that this node acknowledged and then lost, as detected by a leader; normally 0.
+
+    If it is not 0, the node refuses to start.
+    """
 
     def joined(self, other: LogEnd) -> LogEnd:
         """Return the field-wise maximum of two bounds."""
@@ -55,13 +57,13 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
 
 
 def encode_end(store_id: bytes, number: int, end: LogEnd) -> bytes:
-    """Return one sector of the file; `number` says which of the two is newer."""
+    """Encode one of the two sectors of `END`. The sector with the higher `number` is the newer one."""
     body = _BODY.pack(MAGIC, FORMAT_VERSION, store_id, number, end.sequence, end.batch, end.lost)
     return (body + _CHECKSUM.pack(google_crc32c.value(body))).ljust(SECTOR_BYTES, b"\0")
 
 
 def decode_end(path: str, data: bytes, store_id: bytes) -> tuple[int, LogEnd]:
-    """Return number and bound of the newer sector of the file at `path`. Raises DataError if invalid."""
+    """Return the write counter and the bound in the newer valid sector of `END`. Raises DataError."""
     if len(data) != FILE_BYTES:
         raise DataError(path, min(len(data), FILE_BYTES), f"the file has {len(data)} bytes", REPLACE)
     found = [_decode_sector(path, data[at : at + SECTOR_BYTES]) for at in (0, SECTOR_BYTES)]
@@ -87,7 +89,7 @@ def _decode_sector(path: str, sector: bytes) -> tuple[int, bytes, LogEnd] | None
 
 
 def check_present(directory: str, end: LogEnd | None, names: Sequence[SegmentName]) -> None:
-    """Refuse a log whose newest segment, or whose `END`, is gone. Raises DataError."""
+    """Raise DataError if the newest segment or `END` is missing, or if `END` records a lost entry."""
     if end is None:
         if names:
             raise DataError(f"{directory}/{NAME}", None, "the file is missing beside a log", RESTORE)
@@ -102,10 +104,7 @@ def check_present(directory: str, end: LogEnd | None, names: Sequence[SegmentNam
 
 
 def check_reached(path: str, end: LogEnd | None, replay: Replay) -> None:
-    """Refuse a log that ends before a batch that was on disk. `path` names its newest segment.
-
-    Raises DataError.
-    """
+    """Raise DataError if the replayed log ends before the bound `end`. `path` is the newest segment."""
     if end is not None and replay.batch < end.batch:
         problem = f"the log ends with batch {replay.batch}, and batch {end.batch} was on disk"
         raise DataError(path, replay.end, problem, REPLACE)
@@ -115,7 +114,7 @@ class EndFile:
     """The file `END` of an open log. Its methods may be called from any thread."""
 
     def __init__(self, files: Files, directory: str, store_id: bytes) -> None:
-        """Read what is there. Raises DataError when it can't be trusted."""
+        """Read the `END` file if it exists. Raises DataError if it is corrupt."""
         self._files = files
         self._directory = directory
         self._path = f"{directory}/{NAME}"
@@ -125,7 +124,7 @@ class EndFile:
         self._file: File | None = None
         self._number = 0
         self.end: LogEnd | None = None
-        """The bound that is on disk; None if there is no file."""
+        """The durable lower bound for the log's end; None if the `END` file does not exist."""
         if files.exists(self._path):
             self._file = files.open(self._path)
             try:
@@ -136,7 +135,7 @@ class EndFile:
                 raise
 
     def note(self, end: LogEnd) -> None:
-        """Raise the bound durably; the file is made when there is none. Raises StorageError."""
+        """Durably advance the bound to `end`, creating the file if needed. Raises StorageError."""
         with self._lock:
             if self._closed:
                 raise StorageError(f"{self._path}: the log was closed before its end was noted")

@@ -1,14 +1,14 @@
 """The bytes of the write-ahead log: records, batches and segment headers.
 
 Every record has the frame of `raft.entry`: length of what follows the checksum, CRC-32C, kind, body. An
-entry's record is the entry's own encoded form, byte for byte as the leader made it. The other kinds belong
-to this node alone; their checksum starts from the store id, so that a record of another node's log, or one
-hidden in a client's value, is never taken for one of ours.
+entry's record is the entry's own encoded form, byte for byte as the leader made it. The other kinds are local
+to this node. Their checksum is seeded with the store id, so that a record from another node's log, or bytes
+in a client's value, can't be mistaken for one of them.
 
-A *batch* is what one write brings (rule W3): a batch header, entries, perhaps a hard state, and a fill of
-1 to 512 bytes up to the end of a sector. So
+A *batch* is the content of one write (rule W3): a batch header, entries, perhaps a hard state, and 1 to 512
+bytes of non-zero padding (the *fill*) up to the end of a sector. So
 
-* a batch begins and ends on a sector: no write touches a sector of an older, acknowledged batch;
+* a batch begins and ends on a sector boundary: no write touches a sector of an older, acknowledged batch;
 * its header lies in one sector, so it is there as a whole or not at all;
 * its last byte is never zero, so a batch that ends in zeros is incomplete.
 
@@ -40,7 +40,7 @@ __all__ = [
 ]
 
 SECTOR_BYTES: Final = 512
-"""What a disk writes as one step, at least: after a power loss a sector has its old or its new bytes."""
+"""The unit that a disk is assumed to write atomically: after a power loss, a sector is all old or all new."""
 
 FORMAT_VERSION: Final = 1
 MAGIC: Final = b"BALSAWAL"
@@ -61,24 +61,23 @@ BATCH_HEADER_BYTES: Final = FRAME.size + _BATCH.size
 
 ZERO_SECTOR: Final = bytes(SECTOR_BYTES)
 FILLS: Final = tuple(b"\xff" * length for length in range(SECTOR_BYTES + 1))
-"""The padding between the last record and the end of the sector, by length."""
+"""The padding from a batch's last record to the end of the sector, indexed by its length."""
 
 _ZERO_RUN: Final = bytes(SECTOR_BYTES // 2)
-"""A batch without such a run has no sector of zeros, wherever its sectors begin."""
+"""Half a sector of zeros. A batch that does not contain this can't have an all-zero sector."""
 
 
 class BatchHeader(NamedTuple):
     """The first record of a batch."""
 
     number: int
-    """1, 2, 3, ... along the whole log, across segments and restarts. A torn batch's number is used again."""
+    """Sequence number, from 1 on, across segments and restarts. A torn batch's number is reused."""
     length: int
-    """Bytes of the whole batch, header and fill included."""
+    """Length of the whole batch in bytes, including header and padding."""
     records: int
     """Records after the header."""
     zero_sectors: int
-    """Sectors of the batch that hold nothing but zeros because its entries do. More of them on disk mean
-    that sectors are missing."""
+    """Number of all-zero sectors in the batch as written. If recovery finds more, the write was torn."""
 
 
 class SegmentHeader(NamedTuple):
@@ -89,14 +88,14 @@ class SegmentHeader(NamedTuple):
     first_index: Index
     """Index of the first entry that was about to be written when the segment was created."""
     length: int
-    """Bytes of the file."""
+    """Length of the segment file in bytes."""
     batch: int
-    """Number of the last batch before this segment."""
+    """Sequence number of the last write batch before this segment."""
     hard_state: HardState
     mark: CompactionMark
 
     def encode(self) -> bytes:
-        """Return the whole first sector."""
+        """Encode the header, padded to a full sector."""
         state, mark = self.hard_state, self.mark
         body = _SEGMENT.pack(
             RECORD_SEGMENT,
@@ -147,13 +146,13 @@ def decode_segment_header(data: bytes) -> SegmentHeader | None:
 
 
 class Codec:
-    """Makes and reads the records that belong to one store."""
+    """Encodes and decodes WAL records, with checksums that are tied to one store id."""
 
     __slots__ = ("_seed",)
 
     def __init__(self, store_id: bytes) -> None:
         self._seed: int = google_crc32c.value(store_id)
-        """Checksum of the store id: what the checksums of this node's own records start from."""
+        """CRC of the store id, which seeds the checksums of all records except log entries."""
 
     def hard_state(self, state: HardState) -> bytes:
         """Return the record of a hard state."""
@@ -164,14 +163,15 @@ class Codec:
         return self._record(_COMPACTION.pack(RECORD_COMPACTION, mark.index, mark.term, keep))
 
     def batch(self, number: int, records: list[bytes]) -> tuple[list[bytes], int]:
-        """Frame records as a batch. Returns the buffers to write, and their bytes, a multiple of a sector."""
-        # One copy is cheaper than searching and writing many pieces, and keeps `pwritev` far from its limit.
+        """Frame records as a batch. Return the buffers to write and their total length, in whole sectors."""
+        # Joining the records is cheaper than scanning each for zeros and writing each as its own buffer, and
+        # stays far below the `pwritev` buffer limit.
         content = b"".join(records)
         length = BATCH_HEADER_BYTES + len(content)
         fill = FILLS[SECTOR_BYTES - length % SECTOR_BYTES]
         length += len(fill)
         zero_sectors = 0
-        if _ZERO_RUN in content:  # seldom; only then is the exact count worth its time
+        if _ZERO_RUN in content:  # count zero sectors only in the rare case that there can be any
             header_stand_in = b"\1" * BATCH_HEADER_BYTES
             zero_sectors = count_zero_sectors(b"".join((header_stand_in, content, fill)))
         header = self._record(_BATCH.pack(RECORD_BATCH, number, length, len(records), zero_sectors))
@@ -214,7 +214,7 @@ def decode_compaction(body: bytes) -> tuple[CompactionMark, bool] | None:
 
 
 def count_zero_sectors(data: bytes) -> int:
-    """Count the sectors of `data`, which begins on a sector, that hold nothing but zeros."""
+    """Count the all-zero sectors of `data`, which must start on a sector boundary."""
     return sum(data[at : at + SECTOR_BYTES] == ZERO_SECTOR for at in range(0, len(data), SECTOR_BYTES))
 
 

@@ -1,11 +1,11 @@
-"""What the bytes of the log mean after a crash: a decision table, without any I/O (rule W3).
+"""Replays the log at startup, and distinguishes torn writes from corruption (rule W3). It does no I/O.
 
-One write is in flight at a time, into zeros, and a segment is made only when everything before it is synced.
-So a crash can leave at most the newest batch incomplete, with any set of its sectors missing, and a missing
-sector is a sector of zeros. Everything else that is wrong is corruption, and a node with a corrupt log must
-not guess: it may have acknowledged what it can no longer read.
+One write is in flight at a time, it overwrites only zeros, and a segment is created only when everything
+before it is synced. So a crash can leave at most the newest batch incomplete, with any set of its sectors
+missing, and a missing sector reads as zeros. Everything else that is wrong is corruption, and a node with a
+corrupt log must not guess: it may have acknowledged what it can no longer read.
 
-Where batch `n` should begin, at a sector of a segment, this is decided, from top to bottom:
+At the position where batch `n` should begin, the first matching row decides:
 
     segment  header of n        what else is there               verdict
     -------  -----------------  -------------------------------  -----------------------------------------
@@ -21,10 +21,10 @@ Where batch `n` should begin, at a sector of a segment, this is decided, from to
     newest   bytes, not valid   nothing after the header         TORN (a file system that cut the write short)
     newest   bytes, not valid   something after it               CORRUPT
 
-"Sectors are missing" is exact: the header says how many sectors of the batch are zeros by their content, and
-the last byte of a batch is never zero. A torn batch was never acknowledged; it is dropped as a whole, and its
-bytes are zeroed before anything else is written. After the last segment one more row: a log that ends below
-the recorded commit index is CORRUPT, whatever was torn.
+"Sectors are missing" can be decided exactly: the header says how many all-zero sectors the batch was written
+with, and the last byte of a batch is never zero. A torn batch was never acknowledged; it is dropped as a
+whole, and its bytes are zeroed before anything else is written. Finally, a log that ends below its recorded
+commit index is CORRUPT, even if its last batch looks torn.
 """
 
 from __future__ import annotations
@@ -77,16 +77,16 @@ class _Scanned:
         self.heads: list[tuple[int, Term, Index, Millis, int]] = []
         """Record kind, term, index, time, entry kind of each entry."""
         self.standing: list[bytes] = []
-        """Entries that take effect before they are applied: configurations and appliers."""
+        """The entries that take effect before they are applied: configurations, and NOOPs with `Appliers`."""
         self.extras: list[tuple[int, bytes]] = []
-        """Offset and body of the other records."""
+        """Offset and body of each record that is not a log entry."""
 
 
 class Replay:
-    """Reads segments one after another, in order, and remembers what they add up to.
+    """Replays the log's segments in order, to recover its entries' positions, hard state and start.
 
-    `feed` every segment's header and bytes, then `finish`. Both raise DataError; nothing has been changed on
-    disk by then.
+    Call `feed` with each segment, then `finish`. Both raise DataError for corruption, and neither writes to
+    disk.
     """
 
     def __init__(self, store_id: bytes, index: LogIndex) -> None:
@@ -94,11 +94,11 @@ class Replay:
         self.hard_state = HardState()
         self.mark = CompactionMark()
         self.batch = 0
-        """Number of the last batch."""
+        """Sequence number of the last valid write batch."""
         self.end = 0
         """Where the next batch goes in the newest segment."""
         self.newest_batch: tuple[int, int] | None = None
-        """Start and stop of the last batch in the newest segment."""
+        """Start and end offsets of the last batch in the newest segment; None if it has no batch."""
         self.torn = False
         """True if the newest batch was torn, so that the newest segment must be zeroed from `end` on."""
         self._codec = Codec(store_id)
@@ -112,13 +112,13 @@ class Replay:
 
     @property
     def terms(self) -> tuple[tuple[Index, Term], ...]:
-        """Runs of equal terms as ascending (first index, term), including the last compacted entry."""
+        """(first index, term) of each run of entries with the same term, from the last compacted entry on."""
         return tuple(self._terms)
 
     # --------------------------------------------------------------------------- one segment
 
     def feed(self, path: str, header: SegmentHeader, data: bytes, *, newest: bool) -> None:
-        """Take a whole segment, its header sector included."""
+        """Replay one segment. `data` is the whole file, including the header sector."""
         self._path = path
         self._take_header(header)
         self.index.add_segment(path)
@@ -214,8 +214,9 @@ class Replay:
         first = heads[0][2]
         expected = self.index.last_index + 1
         if self._floating and first < expected:
-            # The oldest segment was created for its header's index. After a restart the node then overwrote a
-            # suffix that began in an earlier segment, which has since been compacted.
+            # The first entry may precede the index in the oldest segment's header. That happens if the node
+            # created the segment, restarted, and then overwrote entries from an earlier segment, which has
+            # since been compacted.
             self.index.reset(first)
             expected = first
         self._floating = False
@@ -241,7 +242,7 @@ class Replay:
         self.index.extend(first, offsets, scanned.lengths)
 
     def _drop(self, first: Index) -> None:
-        """Forget the entries from `first` on: an entry replaces them (rule W2)."""
+        """Forget the entries from `first` on, because newer entries overwrite them (rule W2)."""
         while self._terms and self._terms[-1][0] >= first:
             self._terms.pop()
         while self._standing and self._standing[-1].index >= first:
@@ -250,13 +251,13 @@ class Replay:
     def _take_mark(self, offset: int, mark: CompactionMark, keep: bool) -> None:
         """Replay a compaction mark: the entries up to it are no longer part of the log (rule C4).
 
-        The record says whether the entries after it are kept. That can't be derived here, because the segment
-        with the marked entry may be gone.
+        `keep`, from the record, says whether the entries after the mark are kept. That can't be derived here,
+        because the segment with the marked entry may be gone.
         """
         index = self.index
         contradicts = mark.index < self.mark.index
         if keep and not contradicts:
-            # Of entries below the first one here nothing is known: their segment is gone.
+            # If the marked entry's segment is deleted, the mark's term can't be checked and is trusted.
             known = self._term_at(mark.index) if mark.index >= index.first_index else mark.term
             contradicts = index.last_index < mark.index or known != mark.term
         if contradicts:
@@ -265,7 +266,8 @@ class Replay:
             self._terms, self._standing = [], []
             index.reset(mark.index + 1)
             self._floating = False
-        # If the marked entry's segment is gone, the entries after it started a separate run.
+        # If the marked entry's segment is deleted, `_terms` may have a run that starts right after the mark
+        # with the same term. Merge that run with the mark's.
         behind = [run for run in self._terms if run[0] > mark.index]
         self._terms = [(mark.index, mark.term), *behind[behind[:1] == [(mark.index + 1, mark.term)] :]]
         self._standing = [entry for entry in self._standing if entry.index > mark.index]
@@ -279,7 +281,7 @@ class Replay:
     # --------------------------------------------------------------------------- the sum
 
     def finish(self) -> Recovered:
-        """Check what the whole log must fulfil, and return what it says. The tail is not filled in."""
+        """Check the invariants of the whole log, and return the result. The caller fills in its `tail`."""
         index, state, base = self.index, self.hard_state, self.mark.index
         last = index.last_index
         if index.first_index > base + 1:
@@ -302,12 +304,12 @@ class Replay:
 
 
 def in_force(state: HardState, term: Term) -> HardState:
-    """Return the hard state after an entry of `term`; a term learned from an entry has no vote (W2)."""
+    """Return the hard state after an entry of `term`: a higher term resets the vote (rule W2)."""
     return state if term <= state.term else HardState(term, NO_NODE, state.commit)
 
 
 def _scan(codec: Codec, data: bytes, at: int, batch: BatchHeader) -> _Scanned:
-    """Check every record of a batch and its fill."""
+    """Check every record of a batch, and the padding after them."""
     found = _Scanned()
     stop = at + batch.length
     position = at + BATCH_HEADER_BYTES

@@ -1,12 +1,12 @@
 """Names and creates the segment files of the log.
 
-A segment is a file of fixed length that is filled with zeros before it is used: a sync of a write into
-blocks that were written before changes nothing but those blocks, and costs less than one that also has to
-record a new length or newly used blocks. It is made under a temporary name, synced, given its header, synced,
-renamed, and its directory synced. So whatever has the name of a segment is whole (rule W3).
+A segment is a file of fixed length that is filled with zeros before it is used. That makes syncs cheaper,
+because overwriting existing blocks needs no file system metadata update. The file is created under a
+temporary name, synced, given its header, synced and renamed, and then its directory is synced. So a file with
+a segment's name is always complete (rule W3).
 
-Zero-filling doubles the bytes written. So when writes are large, or the log is waiting for the file, it is
-only preallocated, which also reads as zeros.
+Zero-filling doubles the bytes written. So when writes are large, or the log is waiting for the file, the file
+is only preallocated. Preallocated space also reads as zeros.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _ZEROS = bytes(FILL_BYTES)
 
 
 class SegmentName(NamedTuple):
-    """What the name of a segment says. Sorts by sequence."""
+    """The fields of a segment's file name. Sorts by sequence number."""
 
     sequence: int
     first_index: int
@@ -42,17 +42,17 @@ class SegmentName(NamedTuple):
 
 
 def is_segment(name: str) -> bool:
-    """Tell whether a file claims to be a segment, by the end of its name."""
+    """Tell whether a file name has the suffix of a segment."""
     return name.endswith(_SUFFIX)
 
 
 def is_temporary(name: str) -> bool:
-    """Tell whether a file is a left-over of a segment that was being made."""
+    """Tell whether a file name is that of a temporary file, such as an unfinished segment."""
     return name.endswith(_TEMPORARY_SUFFIX)
 
 
 def parse_name(name: str) -> SegmentName | None:
-    """Read a segment's name; None when it is not one that we give."""
+    """Parse a segment's file name; None if it is malformed."""
     match = _NAME.fullmatch(name)
     return None if match is None else SegmentName(int(match[1]), int(match[2]))
 
@@ -86,17 +86,18 @@ class SegmentMaker:
     ) -> None:
         """Create a spare file of `length` bytes, unless there is one. Raises StorageError.
 
-        It is filled with zeros unless it is for large writes. After each step `rest` is called with the
-        fraction that is filled, and may sleep to throttle the work.
+        The file is filled with zeros, or only preallocated if `large_writes` is set. After each step `rest`
+        is called with the fraction that is filled, and may sleep to throttle the work.
         """
         with self._lock:
             if self._spare is None and not self._closed:
                 self._spare = self._fill(_SPARE, length, rest, large_writes), length
 
     def make(self, header: SegmentHeader, bytes_min: int, bytes_wanted: int) -> tuple[File, str, int]:
-        """Make a segment durable under its name, of the spare file if that is large enough.
+        """Durably create a segment, using the spare file if it has at least `bytes_min` bytes.
 
-        The header's length is set here. Returns the open file, its path and its length. Raises StorageError.
+        `header.length` is replaced by the file's length. Returns the open file, its path and its length.
+        Raises StorageError.
         """
         self._hurry = True
         with self._lock:
@@ -116,7 +117,7 @@ class SegmentMaker:
             return file, path, length
 
     def close(self) -> None:
-        """Make no more segments; one that is being filled is given up. The next start removes left-overs."""
+        """Stop creating segments, and abandon one that is being filled. The next start removes its file."""
         self._closed = True
         with self._lock:
             if self._spare is not None:

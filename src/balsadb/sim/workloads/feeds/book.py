@@ -17,7 +17,7 @@ from balsadb.sim.workloads.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, ele
 Shown: TypeAlias = tuple[bytes, bytes | None]
 """A key's type, and its value if it is a string."""
 Contents: TypeAlias = dict[bytes, Shown]
-"""The followed keys that exist, with their types and values."""
+"""The type and value of each existing key among `fixtures.FOLLOWED`."""
 
 
 class Book:
@@ -29,9 +29,7 @@ class Book:
         self.messages: list[tuple[Index, Publication]] = []
         """All published messages, each with the index of its entry."""
         self.taken: dict[bytes, tuple[NodeId, int]] = {}
-        """The elements that commands have popped or read, each with the node and boot that sent the
-        command.
-        """
+        """For each element that a command has popped or read, the origin's node id and boot."""
         self.kept_from: Index = 0
         """The index from which nodes record changes for CHANGES."""
         self.elements = 0
@@ -75,12 +73,12 @@ class Book:
         self.seen.update(value for _, value in contents.values() if value is not None)
 
     def at(self, index: Index) -> Contents:
-        """Return what the followed keys held after an entry."""
+        """Return the contents of the `FOLLOWED` keys after entry `index`."""
         return self._contents[bisect_right(self._revisions, index) - 1]
 
     @property
     def newest_change(self) -> Index:
-        """The index of the latest entry that changed a followed key."""
+        """The index of the latest entry that changed one of the `FOLLOWED` keys."""
         return self._revisions[-1]
 
     def next_message(self, index: Index) -> int:

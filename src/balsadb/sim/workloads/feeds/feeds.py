@@ -20,9 +20,7 @@ WAITERS: Final = 3
 WATCHERS: Final = 2
 WRITERS: Final = 2
 HISTORY_BYTES: Final = (HISTORY_BYTES_MAX, 40_000)
-"""Choices for the size of the nodes' change history: enough for a whole run, or only the latest few
-changes.
-"""
+"""Choices for the size of the nodes' CHANGES history: enough for a whole run, or for only a few changes."""
 
 
 class Feeds:
@@ -49,7 +47,7 @@ class Feeds:
             self.clients.append(Writer(world, next(numbers), fork(), book, self.listeners, others))
 
     def started(self, server: ServerView) -> None:
-        """Limit the change history of a process that has just started, and connect subscribers to it."""
+        """Limit the CHANGES history of a process that has just started, and connect subscribers to it."""
         assert server.replica is not None
         machine = server.replica.machine
         assert isinstance(machine, WatchedMachine)

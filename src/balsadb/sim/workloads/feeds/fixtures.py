@@ -9,12 +9,12 @@ from balsadb.kv.protocol.reply import KeyedReply, Pairs, Reply
 
 DATABASE: Final = 3
 OTHER_DATABASE: Final = 4
-"""Occasionally swapped with DATABASE by SWAPDB."""
+"""The database that SWAPDB occasionally swaps with DATABASE."""
 CHANNEL: Final = b"news"
 FAMILY: Final = (b"f:s1", b"f:s2", b"f:s3")
-"""Keys that only SCRIPT writes, always all with the same value, so that a partial run is visible."""
+"""Keys that only SCRIPT writes, all to the same value, so that a partly applied script is detected."""
 FOLLOWED: Final = (*FAMILY, b"f:a", b"f:b", b"f:c")
-"""All keys that begin with `f:`."""
+"""The keys whose contents the CHANGES clients track: all keys that begin with `f:`."""
 LISTS: Final = (b"l1", b"l2")
 SORTED_SET: Final = b"z"
 STREAM: Final = b"x"
@@ -30,7 +30,7 @@ end
 redis.call('RPUSH', 'l1', ARGV[1])
 return 1
 """
-"""Writes ARGV[1] to all its keys, but runs the failing command ARGV[3] before key number ARGV[2]."""
+"""Sets each key to ARGV[1], but aborts before key number ARGV[2] by calling the failing command ARGV[3]."""
 
 _MARK: Final = b"el:"
 

@@ -22,7 +22,7 @@ from balsadb.sim.workloads.visitor import Visitor
 
 WANTED: Final = ((Kind.CHANNEL, CHANNEL), (Kind.PATTERN, b"*"), (Kind.SHARD, CHANNEL))
 COMING_US_MAX: Final = (1, 100_000, 1_000_000)
-"""Upper bounds for the delay before a subscriber (re)connects. Some arrive before the log is replayed."""
+"""Upper bounds for the delay before a subscriber (re)connects. The shortest one precedes the log replay."""
 
 
 class Listener:
@@ -63,7 +63,7 @@ class Listeners(Visitor):
         self._book = book
         self._subscriptions: dict[NodeId, Subscriptions] = {}
         self._loaded: dict[NodeId, Index] = {}
-        """Each process's commit index at startup. Messages up to there were published before it started."""
+        """Each node's commit index at its latest start. Entries up to it send subscribers no messages."""
         self._listeners: dict[int, Listener] = {}
         """The subscribers, by client id."""
         self._count = 0
@@ -130,7 +130,7 @@ class Listeners(Visitor):
         return SafetyViolation("feeds", f"{who} {what}", servers=(listener.server,))
 
     def missed(self, server: ServerView) -> None:
-        """Disconnect the subscribers of a node that has skipped messages, and let them subscribe again."""
+        """Disconnect the subscribers of a node that missed messages, and let them subscribe again."""
         for listener in self.at(server.id):
             self._subscriptions[server.id].forget(listener.client)
             del self._listeners[listener.client.id]

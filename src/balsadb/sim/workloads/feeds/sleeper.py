@@ -21,7 +21,7 @@ class Sleeper(Visitor):
         server.wake()
 
     def unblocking_write(self, element: bytes) -> Command | None:
-        """Return a write that unblocks this client, or None if it will be served or time out anyway."""
+        """Return a write that unblocks this client, or None if it needs none to get a reply."""
         raise NotImplementedError
 
     def write_in_doubt(self) -> None:

@@ -18,7 +18,7 @@ from balsadb.sim.workloads.feeds.fixtures import DATABASE, GROUP, LISTS, SORTED_
 from balsadb.sim.workloads.feeds.sleeper import Sleeper
 
 TIMES_MS: Final = (0, 0, 20, 100, 700)
-"""Choices for the timeout; 0 blocks forever."""
+"""Choices for the timeout of a blocking command; 0 blocks forever."""
 REFUSED: Final = (*DEFINITE, b"NOGROUP", b"UNBLOCKED")
 """The error codes that guarantee that no element was taken."""
 SERVED_MS_MAX: Final = 5_000
@@ -32,9 +32,7 @@ class Deliveries:
         self.book = book
         self._delivered: set[bytes] = set()
         self._lost: Counter[tuple[NodeId, int]] = Counter()
-        """By node and boot, the number of commands that will never be answered. Each may have taken an
-        element.
-        """
+        """Commands with a lost reply, counted by origin node and boot. Each may have popped an element."""
 
     def arrived(self, element: bytes, server: NodeId) -> None:
         """Check and record an element that a client has received."""
@@ -48,7 +46,7 @@ class Deliveries:
         self._lost[origin] += 1
 
     def check(self) -> None:
-        """Check that every element taken was delivered, except for at most one per lost command."""
+        """Check that every popped element reached a client, except for at most one per lost reply."""
         missing = Counter(
             origin for element, origin in self.book.taken.items() if element not in self._delivered
         )
@@ -99,14 +97,14 @@ class Waiter(Sleeper):
         return request
 
     def submit(self, server: ServerView, request: Request) -> None:
-        """Send a command."""
+        """Send a blocking command, and record its origin and start time."""
         assert server.replica is not None
         self._origin, self._called_ms = (server.id, server.replica.boot), self._world.scheduler.now_ms
         self.woken, self._offered, self._since_ms = False, b"", 0
         super().submit(server, request)
 
     def judge(self, request: Request) -> None:
-        """Check the reply: exactly one element, an expected error, or a justified timeout."""
+        """Check the reply: one element, an expected error, or nil after a timeout or CLIENT UNBLOCK."""
         assert request.replies is not None
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
@@ -131,11 +129,11 @@ class Waiter(Sleeper):
         return f"a wait of {self._timeout_ms} ms at server {self.server} with {self._offer[0].decode()}"
 
     def lost(self, request: Request) -> None:
-        """Record that the lost command may have taken an element."""
+        """Record that a command whose reply was lost may have popped an element."""
         self._deliveries.lost(self._origin)
 
     def unblocking_write(self, element: bytes) -> Command | None:
-        """Return a write that unblocks this client, or None if it will be served or time out anyway."""
+        """Return a write that unblocks this client; None if it will time out or an element is available."""
         if self._timeout_ms:
             return None
         if not self._is_served():
@@ -148,14 +146,15 @@ class Waiter(Sleeper):
         return None
 
     def _is_served(self) -> bool:
-        """Return whether an element is available that this client or another one must receive."""
+        """Return whether the key that this client blocks on has an undelivered element."""
         key = self._offer[1]
-        if key == STREAM:  # reading does not remove a stream entry
+        # A stream keeps entries after they are read, so check whether the last added one was read.
+        if key == STREAM:
             return self._offered != b"" and self._offered not in self._deliveries.book.taken
         return self._world.reference.records(DATABASE, [key]) != [None]
 
     def write_in_doubt(self) -> None:
-        """Record that the element written for this client may not have arrived."""
+        """Record that the write meant to unblock this client may not have been executed."""
         self._offered = b""
 
     def finish(self) -> None:

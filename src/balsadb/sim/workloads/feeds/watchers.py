@@ -1,6 +1,7 @@
 """Clients that follow a key prefix with CHANGES, and resume at other nodes from their last revision.
 
-Applying the received changes to a client's copy must give exactly the keys' contents at each revision.
+Each client applies the changes to its own copy of the keys, which must then equal the reference model's
+contents at that revision.
 """
 
 from __future__ import annotations
@@ -45,21 +46,22 @@ class Watcher(Sleeper):
         super().__init__(world, number, rng)
         self._book = book
         self._whole = history_bytes_max == HISTORY_BYTES_MAX
-        """True if the nodes' change history is large enough for the whole run."""
+        """True if the nodes' CHANGES history is large enough for the whole run."""
         self._prefix = rng.choice(PREFIXES)
         self._revision: Index | None = None
         self._contents: Contents = {}
         self._start = 0
         """The server's start count when the request was sent, which identifies its process."""
         self._refused: Index = 0
-        """The oldest revision that this process has reported as available. It must reject all
-        earlier ones.
+        """The oldest available revision according to the last COMPACTED error; 0 if there was none.
+
+        The same server process must reject all earlier revisions.
         """
         self._late_ms = 0
-        """When a change that the client has not received was first noticed; 0 if there is none."""
+        """When the simulator first noticed a change that this client has not received; 0 if there is none."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Prefer the same server, and always stay after a COMPACTED error, to check that it is consistent."""
+        """Prefer the same server. Always stay after a COMPACTED error, to test the revision it names."""
         own = next((s for s in servers if s.id == self.server and s.starts == self._start), None)
         if own is not None and (self._refused or self._rng.random() < STAYING):
             return own
@@ -117,7 +119,7 @@ class Watcher(Sleeper):
                 raise self._violation(f"hears of revision {index} between {last} and {reached}")
             last = index
             assert isinstance(kind, Status)
-            if key is None:  # any key may have changed, so the client rereads them all
+            if key is None:  # a nil key means that any key may have changed, so the client rereads them all
                 self._contents = self._known(index)
             elif not key.startswith(self._prefix):
                 raise self._violation(f"hears of {key!r}")
@@ -133,9 +135,7 @@ class Watcher(Sleeper):
         return {key: held for key, held in self._book.at(index).items() if key.startswith(self._prefix)}
 
     def _start_over(self, oldest: Index) -> None:
-        """Check a COMPACTED error. Then resume at `oldest`, or just before it to test that this is
-        rejected.
-        """
+        """Check a COMPACTED error. Then resume at `oldest`, or one revision earlier to provoke it again."""
         replica = self._world.servers[self.server].replica
         assert replica is not None
         machine = replica.machine

@@ -1,4 +1,4 @@
-"""The producer of the feeds workload: it pushes elements, publishes messages and changes followed keys.
+"""The producer of the feeds workload: it pushes elements, publishes messages and changes tracked keys.
 
 Some of its transactions and scripts fail on purpose. Their partial effects must never become visible.
 """
@@ -32,19 +32,19 @@ from balsadb.sim.workloads.feeds.sleeper import Sleeper
 from balsadb.sim.workloads.visitor import Visitor
 
 EVENTS: Final = b"Kgxd"
-"""Keyspace notifications for generic commands and expiry, plus `d`, without which nodes record no changes."""
+"""The notify-keyspace-events flags: generic and expiry events, plus `d`, which enables CHANGES."""
 QUICK_US: Final = 40_000
 """The writer stays with a server that replies within this time, so it keeps writing while others lag."""
 LEAVING: Final = 0.05
 """Probability of switching servers despite a fast reply."""
 WAKING: Final = 0.2
-"""Probability of unblocking a client right after a write, which races with the delivery of an element."""
+"""Probability of a CLIENT UNBLOCK right after a write, so that it races with the delivery of an element."""
 SWEEPS: Final = 0.01
 """Probability of a FLUSHDB or SWAPDB."""
 
 
 class Writer(Visitor):
-    """A client that writes what the other clients wait for."""
+    """A client that writes the elements, messages and key changes that the other clients wait for."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class Writer(Visitor):
         return self._rng.choice(servers)
 
     def draw(self) -> Request:
-        """Return some write."""
+        """Return a random write."""
         rng, self._elements = self._rng, []
         if self._events:
             self._events = False
@@ -106,7 +106,8 @@ class Writer(Visitor):
             case 0:
                 return self._request([[b"ZADD", SORTED_SET, b"%d" % self._rng.randrange(9), self._element()]])
             case 1:
-                group = [b"XGROUP", b"CREATE", STREAM, GROUP, b"$", b"MKSTREAM"]  # fails if the group exists
+                # XGROUP CREATE fails harmlessly if the group exists.
+                group = [b"XGROUP", b"CREATE", STREAM, GROUP, b"$", b"MKSTREAM"]
                 return self._request([group, [b"XADD", STREAM, b"*", b"e", self._element()]])
             case _:
                 some = [self._element() for _ in range(self._rng.choice((1, 1, 3)))]
@@ -117,7 +118,7 @@ class Writer(Visitor):
         return self._request([[self._rng.choice((b"PUBLISH", b"SPUBLISH")), CHANNEL, self._element()]])
 
     def _transact(self) -> Request:
-        """Return a transaction of three writes. Half of them have a stale WATCH and must do nothing."""
+        """Return a transaction of three writes. Half the time it has a stale WATCH and must do nothing."""
         watched = [b"f:a", b"7:7"] if self._rng.random() < 0.5 else []
         commands = [[EXEC, b"3", *watched], [b"PUBLISH", CHANNEL, self._element()]]
         commands += [[b"SET", b"f:a", self._element()], [b"RPUSH", LISTS[0], self._element()]]
@@ -166,7 +167,7 @@ class Writer(Visitor):
                 raise SafetyViolation("feeds", what, servers=(self.server,))
 
     def lost(self, request: Request) -> None:
-        """Record that the lost request may not have been executed."""
+        """Record that a request whose reply was lost may not have been executed."""
         self._write_in_doubt()
 
     def _write_in_doubt(self) -> None:
