@@ -47,10 +47,10 @@ def test_every_rule_that_is_cited_is_on_the_page(folder):
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_code_and_guard_of_a_rule_are_there(rule):
+def test_code_and_planted_bug_of_a_rule_are_there(rule):
     text = " ".join(RULES[rule].split())
     places = re.findall(r"`([\w.]+):([\w.]+)`", text)
     assert places
     assert [f"{module}:{name}" for module, name in places if name not in defined(module)] == []
-    guard = text.partition("* Guard: ")[2]
-    assert [rule in mutant.rule for mutant in MUTANTS if mutant.name == guard] == [True], guard
+    bug = text.partition("* Planted bug: ")[2]
+    assert [rule in mutant.rule for mutant in MUTANTS if mutant.name == bug] == [True], bug
