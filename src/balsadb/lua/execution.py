@@ -20,7 +20,7 @@ from balsadb.lua.stdlib.environment import SCRIPT
 
 
 class ScriptError(Exception):
-    """A script ended with an error. The caller must roll back its writes."""
+    """A script ended with an error. The caller must roll back the script's writes."""
 
     def __init__(self, text: bytes) -> None:
         super().__init__(text.decode(errors="replace"))
@@ -29,10 +29,9 @@ class ScriptError(Exception):
 
 
 INTERNAL_ERRORS: Final = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
-"""Exceptions that indicate a bug in the interpreter or in a command. A legacy run (see `Host.is_legacy`)
-turns them into an error reply. Other runs let them propagate: the bug may affect only this node, which must
-not decide alone what the script did.
-"""
+"""Exceptions that indicate a bug in the interpreter or in a command. They normally propagate, because the bug
+may affect only this node, which must not decide the script's result alone. Below feature level 4
+(`Host.is_legacy`) they become an error reply instead."""
 _get_recursion_limit: Final = sys.getrecursionlimit
 _set_recursion_limit: Final = sys.setrecursionlimit
 
@@ -48,7 +47,7 @@ class Program:
     flags: frozenset[bytes] | None = None
     """The declared flags, such as `no-writes`; None for a script without a shebang line."""
     steps = 0
-    """The steps of the last run, including those for the elements that its commands read."""
+    """The steps that the last run used, plus `ITEM_STEPS` for each element that its commands read."""
     longest = 0
     """The highest step count of any run of this program in this process."""
 
@@ -59,7 +58,7 @@ class Program:
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
         """Run the program and return its reply. Raises ScriptError."""
         run, limit = Run(host, steps), _get_recursion_limit()
-        _set_recursion_limit(limit + FRAMES_MAX)  # independent of the caller's stack depth
+        _set_recursion_limit(limit + FRAMES_MAX)  # so the result never depends on the caller's stack depth
         try:
             return self.execute(run, keys, arguments)
         except INTERNAL_ERRORS as error:

@@ -1,7 +1,8 @@
 """Function libraries (FUNCTION LOAD) and their functions (FCALL).
 
 A library's top-level code runs again for every call, and registers its functions again. So changes to
-upvalues don't outlive a call, on any node. Redis, in contrast, keeps them in the memory of one server.
+upvalues don't outlive a call, on any node. Redis, in contrast, keeps such changes in the memory of one
+server.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
 
 
 class _Loading(Host):
-    """The host while FUNCTION LOAD runs a library's top-level code. It offers no commands."""
+    """The `Host` used while FUNCTION LOAD runs a library's top-level code. It offers no commands."""
 
     def __init__(self, is_legacy: bool) -> None:
         self._is_legacy = is_legacy
@@ -49,8 +50,9 @@ class Library:
     """A compiled function library."""
 
     def __init__(self, source: bytes, is_legacy: bool = False, kept: Kept | None = None) -> None:
-        """Compile a library, and run it unless `kept` lists its functions. Raises LuaSyntaxError with the
-        reply.
+        """Compile a library. Unless its stored form `kept` is given, also run it to find its functions.
+
+        Raises LuaSyntaxError with the text of the error reply.
         """
         name, text = split_library(source)
         try:
@@ -85,8 +87,9 @@ class Library:
         return tuple(described)
 
     def register(self, run: Run) -> dict[bytes, Registered]:
-        """Run the library's top-level code, and return its functions by name. Raises what a script
-        can raise.
+        """Run the library's top-level code, and return the functions that it registers, by name.
+
+        Raises the same exceptions as a running script.
         """
         found: dict[bytes, Registered] = {}
         run.registered = found
@@ -113,7 +116,7 @@ class LibraryFunction(Program):
 
         def call(run: Run) -> Value:
             found = self._library.register(run)
-            if name not in found and not run.is_legacy:  # this run did not register it
+            if name not in found and not run.is_legacy:  # the top-level code did not register it this time
                 raise LuaError(error_table(b"ERR Function not found"))
             return found[name].function(run, array([*keys]), array([*arguments]))
 
@@ -121,7 +124,7 @@ class LibraryFunction(Program):
 
 
 def split_library(source: bytes) -> tuple[bytes, bytes]:
-    """Return the name in a first line like `#!lua name=mylib`, and the rest of the library.
+    """Split a library's source into the name in its `#!lua name=mylib` line and the code after that line.
 
     Raises LuaSyntaxError.
     """

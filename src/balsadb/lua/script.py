@@ -41,8 +41,9 @@ class Script(Program):
 
 
 def _words(words: list[Any], taken: int) -> Any:
-    """Return KEYS or ARGV: a table, or a list padded to `taken` items if the script only uses constant
-    indexes.
+    """Return KEYS or ARGV in the form that the compiled script expects.
+
+    That is a Lua table if `taken` is `_WHOLE`, and otherwise a Python list padded with nil to `taken` items.
     """
     if taken == _WHOLE:
         return array(words)
@@ -50,8 +51,9 @@ def _words(words: list[Any], taken: int) -> Any:
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:
-    """Split off a `#!` line: return its fields and the rest, with line numbers kept. None if it has no
-    newline.
+    """Return the words of a leading `#!` line and the source after it; None if that line never ends.
+
+    The rest keeps the newline, so that line numbers stay the same. Without a `#!` line there are no words.
     """
     if not source.startswith(b"#!"):
         return [], source

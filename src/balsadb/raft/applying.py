@@ -15,18 +15,18 @@ from balsadb.raft.types import Entry, Index
 
 
 def has_work(core: Core) -> bool:
-    """Tell whether `take` would hand out entries or ask for them."""
+    """Tell whether `take` would return committed entries or request a WAL read for them."""
     if core.handed_index >= core.log.commit_index:
         return False
     return core.apply_fetch is None or bool(core.apply_fetched)
 
 
 def take(core: Core) -> tuple[Entry, ...]:
-    """Return the next committed entries; none while they are read back from the WAL."""
+    """Return the next committed entries to apply; empty while they are being read back from the WAL."""
     log = core.log
     first = core.handed_index + 1
     if core.apply_fetched:
-        # Handed out in pieces, too: the driver may have read back more than one `Ready` admits.
+        # The driver may have read back more than `apply_bytes_max`, so these entries are split too.
         entries = bounded(core.apply_fetched, core.options.apply_bytes_max)
         core.apply_fetched = core.apply_fetched[len(entries) :]
         if not core.apply_fetched:
@@ -43,7 +43,7 @@ def take(core: Core) -> tuple[Entry, ...]:
 
 
 def fetched(core: Core, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
-    """Take entries that were read back in order to be applied."""
+    """Accept committed entries that the driver has read back from the WAL, to be applied next."""
     if fetch != core.apply_fetch or core.apply_fetched:
         # The fetch was abandoned because a snapshot replaced the state in the meantime.
         return

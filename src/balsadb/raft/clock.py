@@ -2,12 +2,13 @@
 
 * *Monotonic clock* (`steady_ms`): per node, in milliseconds; never jumps and has an arbitrary zero.
 * *True time*: the lower median of the wall clocks of the voters that the leader hears from.
-* *Log time*: the leader's monotonic clock plus an offset, which heartbeats pass on to the next leader.
+* *Log time*: the leader's monotonic clock plus an offset. Heartbeats carry log time, so the next leader
+  continues from it.
 
-So a wrong or stepped wall clock moves log time on no node, and no key lives longer or shorter for it. Where
-log time and true time differ, log time is slewed towards true time by 1 ms per second. The remaining
-difference is recorded in the log, for two reasons: absolute times from clients are in true time, and a
-cluster needs it to tell how long all of its nodes were down.
+A wrong or stepped wall clock therefore never makes log time jump, and changes no key's lifetime. Where log
+time and true time differ, log time is slewed towards true time by 1 ms per second. The remaining difference
+is recorded in the log, for two reasons: absolute times from clients are in true time, and a cluster needs the
+difference to tell how long all of its nodes were down.
 """
 
 from __future__ import annotations
@@ -21,21 +22,25 @@ from balsadb.raft.types import Millis
 STEERING: Final = 1_000
 """Log time is slewed towards true time by 1 ms per this many ms, about as much as a clock may drift."""
 WORTH_MS: Final = 1_000
-"""Smallest change in the lead of log time over true time that is recorded in the log."""
+"""Log time minus true time is recorded in the log again only once it has changed by this much."""
 
 
 def lead_to_record(said_ms: int, ahead_ms: int) -> int:
-    """Return the lead of log time over true time that the log should record, given that it has `said_ms`."""
+    """Return the value of log time minus true time that the log should record.
+
+    `said_ms` is the value last recorded, and `ahead_ms` the current one. Small changes are ignored.
+    """
     if abs(ahead_ms - said_ms) < WORTH_MS:
         return said_ms
     return ahead_ms if abs(ahead_ms) >= WORTH_MS else 0
 
 
 def median_offset(own_votes: bool, offsets: Iterable[int | None], own: int = 0) -> int:
-    """Return true time minus the leader's monotonic clock.
+    """Return true time (the voters' median wall clock) minus the leader's monotonic clock.
 
-    `offsets` are those of the other live voters; None where no clock was received yet. The leader's own
-    clock counts, with offset `own`, when the leader is a voter or knows no other.
+    `offsets` has each other live voter's wall clock minus the leader's monotonic clock, or None if that voter
+    has not sent its clock yet. The leader's own offset, `own`, counts if the leader is a voter or no other
+    offset is known.
     """
     known = [offset for offset in offsets if offset is not None]
     if own_votes or not known:
@@ -52,7 +57,7 @@ class LogClock:
         self.offset = offset
         """Log time minus the leader's monotonic clock."""
         self.true_offset = true_offset
-        """True time minus the leader's monotonic clock."""
+        """True time (the voters' median wall clock) minus the leader's monotonic clock."""
         self._steered_ms = steady_ms
 
     def now_ms(self, steady_ms: Millis) -> Millis:
@@ -60,7 +65,7 @@ class LogClock:
         return steady_ms + self.offset
 
     def steer(self, true_offset: int, steady_ms: Millis) -> None:
-        """Update the estimate of true time, and slew log time towards it.
+        """Update the estimate of true time (the voters' median wall clock), and slew log time towards it.
 
         Slewing missed during a process pause is not made up, since a jump would shorten the TTL of later
         keys.
@@ -78,7 +83,7 @@ class HeardTime:
 
     def __init__(self, offset: int | None = None) -> None:
         self.offset = offset
-        """Log time minus this node's monotonic clock; None until a leader has sent it."""
+        """Log time minus this node's monotonic clock; None until a leader has sent log time."""
         self._newest = offset
 
     def now_ms(self, steady_ms: Millis) -> Millis:
@@ -86,7 +91,10 @@ class HeardTime:
         return 0 if self.offset is None else steady_ms + self.offset
 
     def hear(self, time_ms: Millis, steady_ms: Millis) -> None:
-        """Take a heartbeat's log time. A delayed one reads low, so the higher of the last two wins."""
+        """Update the estimate from the log time in a heartbeat.
+
+        A delayed heartbeat gives too low an offset, so the higher offset of the last two heartbeats is used.
+        """
         newest = time_ms - steady_ms
         self.offset = newest if self._newest is None else max(newest, self._newest)
         self._newest = newest

@@ -26,8 +26,9 @@ def encode_configuration(configuration: Configuration) -> bytes:
 def fingerprint(configuration: Configuration) -> int:
     """Return a checksum by which two nodes can tell whether they mean the same configuration.
 
-    The entry's index would not do, since a node that started from a snapshot does not know it. Removed ids
-    stay in the configuration, so none recurs, unless a client address changes and changes back.
+    The index of the configuration's entry can't serve for this, since a node that started from a snapshot
+    does not know it. A configuration lists all removed ids, so a cluster never has the same configuration
+    twice, unless a client address changes and changes back.
     """
     return int(google_crc32c.value(encode_configuration(configuration)))
 
@@ -43,8 +44,8 @@ def decode_configuration(payload: bytes) -> Configuration:
 def change_fault(old: Configuration, new: Configuration) -> str | None:
     """Say why `new` must not follow `old`, or return None when it may.
 
-    Voters change only through a joint configuration (thesis 4.3): a step enters it, and a second one
-    leaves it. Any other step could let two disjoint majorities decide.
+    Voters change only through a joint configuration (thesis 4.3): one entry begins joint consensus, and a
+    second one ends it. Any other change of voters could let two disjoint majorities decide.
     """
     if not new.voters:
         return "a configuration without voters can decide nothing"
@@ -82,12 +83,12 @@ class ConfigurationLog:
         self.current = configuration
         """The configuration in force."""
         self.index = index
-        """Index of the entry that brought `current`."""
+        """Index of the log entry that holds the configuration in force."""
         self.gone = configuration.removed
-        """Ids whose removal is committed, so that no truncation can undo it."""
+        """Node ids whose removal is committed, and so can't be undone by a log truncation."""
 
     def append(self, index: Index, configuration: Configuration) -> None:
-        """Take the configuration of an appended entry."""
+        """Put the configuration of a newly appended entry in force."""
         if index <= self.index:
             raise InvariantError(f"configuration of entry {index} appended after that of {self.index}")
         self._steps.append((index, configuration))
@@ -104,7 +105,7 @@ class ConfigurationLog:
         self.gone = configuration.removed
 
     def truncate(self, first: Index) -> bool:
-        """Forget configurations at `first` and above; tell whether the one in force changed."""
+        """Drop the configurations at index `first` and above; tell whether the one in force changed."""
         if self.index < first:
             return False
         while self._steps and self._steps[-1][0] >= first:
@@ -120,7 +121,7 @@ class ConfigurationLog:
         return self._steps[0][1]
 
     def may_vote(self, node: NodeId) -> bool:
-        """Tell whether `node` votes in the configuration in force, or in one that might come back.
+        """Tell whether `node` votes in the configuration in force, or in one that a truncation could restore.
 
         A leader may append the configuration that removes it and then crash, as the only node with that
         entry. It won't vote for a shorter log, so it must be able to campaign itself until that configuration

@@ -1,6 +1,6 @@
-"""The state that all rules share. The rules themselves are functions in modules per concern.
+"""The Raft state of one node, shared by the functions of the other modules in this package.
 
-`Node` (node.py) is the public face of this object; `transitions.py` the only place that changes `state`.
+`Node` (node.py) is the public interface to this state. Only `transitions.py` changes the role, `Core.state`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ RoleState: TypeAlias = Follower | PreCandidate | Candidate | Leader
 
 
 class Core:
-    """One node's consensus state, without behaviour of its own beyond keeping it consistent."""
+    """One node's consensus state. Its methods only keep the fields consistent with each other."""
 
     def __init__(
         self,
@@ -45,7 +45,8 @@ class Core:
         self.random = random
         self.boot = boot
         self.eligible = True
-        """If False, the node doesn't vote, campaign or acknowledge as a voter (rule W5).
+        """False if the node may have lost its data: it then doesn't vote, campaign or acknowledge as a voter
+        (rule W5).
 
         Set by the driver.
         """
@@ -59,7 +60,7 @@ class Core:
         """The candidate that has this node's vote in `term`."""
         self.log = Log(recovered, max(applied, recovered.first_index - 1), options.cache_bytes_max)
         self.stateless = applied < self.log.base_index
-        """True if the log was compacted beyond the applied state, so that only a snapshot can restore it.
+        """True if the state machine is behind the start of the compacted log, and so needs a snapshot.
 
         The log is intact, so the node votes and acknowledges, but it neither applies nor campaigns (rule W5).
         """
@@ -71,12 +72,12 @@ class Core:
         self.now = 0
         """Ticks since the start."""
         self.wall_ms = wall_ms
-        """The wall clock, as last passed in by the driver; only ever a hint for log time (rule S6)."""
+        """The wall clock, as last passed in by the driver. Log time does not follow its jumps (rule S6)."""
         self.steady_ms: Millis = wall_ms
         """The monotonic clock, as last passed in by the driver."""
         self.heard_time = HeardTime()
         self.ahead_ms = 0
-        """How far log time is ahead of the true time, as the applied log says (rule S6)."""
+        """Log time minus the voters' median wall clock, as recorded in the applied log (rule S6)."""
         self.clients_wait = False
         """True while this node has subscribers, tracking clients or blocked clients (rule P7)."""
         self.outbox: list[Message] = []
@@ -88,13 +89,13 @@ class Core:
         self.answers: list[ChangeResponse] = []
         """Responses to the membership change requests made on this node."""
         self.read_counter = 0
-        """Numbers the ReadIndex requests; a number is never reused within a boot (rule R3)."""
+        """Counter of this node's ReadIndex requests; a value is never reused within a boot (rule R3)."""
         self.handed_index: Index = self.log.applied_index
-        """Committed entries up to here were handed out to be applied."""
+        """Index of the last committed entry that was handed to the driver to be applied."""
         self.rewinds = 0
         """How often the state machine has been rolled back to a checkpoint."""
         self.wanted_index: Index = 0
-        """Minimum index of the snapshot that this node wants for a repair; 0 if it wants none."""
+        """Minimum index of the snapshot that this node wants to replace its faulty state; 0 for none."""
         self.apply_fetch: Fetch | None = None
         """The WAL read in flight for entries that are to be applied."""
         self.apply_fetched: tuple[Entry, ...] = ()
@@ -104,9 +105,9 @@ class Core:
         for entry in recovered.memberships:
             self.configurations.append(entry.index, decode_configuration(payload_of(entry)))
         self.configurations.committed(self.log.commit_index)
-        # A starting node knows no leader, so it campaigns early, as in a fast failover (rule M3). It still
-        # waits long enough for a live leader to send a heartbeat, or for a cluster that was recovered without
-        # this node to reject it (rule M4).
+        # A starting node knows no leader, so it campaigns before a full election timeout (rule M3). It still
+        # waits long enough to get a heartbeat from a live leader, or to be rejected by a cluster that was
+        # recovered without this node (rule M4).
         patience = options.election_ticks // 2 + self.short_ticks()
         self.state: RoleState = Follower(NO_NODE, self.log.commit_index, patience, options.election_ticks)
         self.adopt_configuration()
@@ -114,21 +115,21 @@ class Core:
     # ------------------------------------------------------------------- small
 
     def tell_time(self, wall_ms: Millis, steady_ms: Millis | None) -> None:
-        """Update both clocks. Without a monotonic reading, the wall clock serves as both."""
+        """Set the wall clock and the monotonic clock. If `steady_ms` is None, `wall_ms` is used for both."""
         self.wall_ms = wall_ms
         self.steady_ms = wall_ms if steady_ms is None else steady_ms
 
     def random_ticks(self) -> int:
-        """Return a random part of an election timeout (Raft paper, 5.2: it keeps votes from splitting)."""
+        """Return the random part of an election timeout, which avoids split votes (Raft paper, 5.2)."""
         return self.random.randrange(self.options.election_ticks)
 
     def short_ticks(self) -> int:
-        """Return the short random delay of a fast fail-over (rule M3)."""
+        """Return a short random election delay, used after the leader's connection is lost (rule M3)."""
         return self.random.randint(1, self.options.lost_ticks_max)
 
     @property
     def removed(self) -> bool:
-        """Tell whether this node's removal is committed. Its id never comes back (rule P5)."""
+        """Tell whether this node's removal is committed. A removed id is never reused (rule P5)."""
         return self.told_removed or self.id in self.configurations.gone
 
     def may_campaign(self) -> bool:
@@ -141,12 +142,15 @@ class Core:
         return self.eligible and not self.removed
 
     def may_acknowledge(self) -> bool:
-        """Tell whether this node may acknowledge in this term: the term is durable and no data was lost.
+        """Tell whether this node may send acknowledgements: its term is durable, and it has lost no data.
 
-        An ineligible voter may have forgotten a vote for a newer leader. Its acknowledgement could complete
-        an old leader's majority, so it sends none (rule W5); a learner's completes nothing. After a snapshot
-        install, nothing is acknowledged until the log on disk starts at the snapshot. Otherwise, if the
-        snapshot were lost, a log starting at 1 would make it look as if there had never been one.
+        A voter that is not `eligible` may have forgotten a vote for a newer leader. Its acknowledgement could
+        complete an old leader's majority, so it sends none (rule W5). A learner may acknowledge even then,
+        since it counts toward no majority.
+
+        After a snapshot install that discarded the log, nothing is acknowledged until the new log start is
+        durable. Otherwise, if the snapshot were lost, a log that still started at index 1 would hide the
+        loss.
         """
         disk = self.disk
         return (
@@ -163,7 +167,7 @@ class Core:
     # --------------------------------------------------------------------- log
 
     def append(self, entry: Entry) -> None:
-        """Append an entry, own or received; a configuration in it is in force from now on."""
+        """Append an entry to the log. The configuration of a MEMBERSHIP entry takes effect at once."""
         self.log.append(entry)
         if entry.kind is EntryKind.MEMBERSHIP:
             self.configurations.append(entry.index, decode_configuration(payload_of(entry)))
@@ -186,8 +190,7 @@ class Core:
         """Continue from an installed snapshot (rule C4).
 
         If the log contains the snapshot's last entry, the entries after it stay (Raft paper, figure 13).
-        Otherwise the whole log is discarded: it does not continue the snapshot, which covers all that is
-        committed up to `index`.
+        Otherwise the whole log is discarded: it is shorter than the snapshot, or conflicts with it.
         """
         log = self.log
         if log.term_at(index) == term:
@@ -215,7 +218,7 @@ class Core:
         return index >= self.log.base_index if self.stateless else index > self.log.applied_index
 
     def adopt_configuration(self) -> None:
-        """Act by the configuration that is now in force."""
+        """Update the quorum sets and, on a leader, the tracked followers to the configuration in force."""
         self.configuration = self.configurations.current
         self.halves = halves_of(self.configuration)
         if isinstance(self.state, Leader):

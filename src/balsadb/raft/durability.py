@@ -16,7 +16,7 @@ from balsadb.raft.types import HardState, Index, NodeId, Term
 
 
 class Durability:
-    """The log writes that are pending, in flight and done."""
+    """Tracks this node's WAL writes, and holds back messages until the write they depend on is done."""
 
     __slots__ = (
         "_hard_state",
@@ -34,7 +34,7 @@ class Durability:
     )
 
     def __init__(self, log: Log, hard_state: HardState) -> None:
-        """Begin with everything recovered on disk."""
+        """Start with the recovered log and hard state, all of which is durable."""
         self._log = log
         self._number = 0
         self.inflight = 0
@@ -44,17 +44,17 @@ class Durability:
         self._hard_state = hard_state
         """The hard state of the last write handed to the driver."""
         self.term: Term = hard_state.term
-        """Durable term: nothing is acknowledged in a later one."""
+        """The latest term that is on disk. The node acknowledges nothing in a later term."""
         self.vote: NodeId = hard_state.vote
         self._held: list[Message] = []
         self._inflight_held: list[Message] = []
         self._start: LogStart | None = None
-        """A new start of the log that no write has taken yet."""
+        """A new log start, after compaction or a snapshot install, that awaits the next write."""
         self.restarting = False
         """True from a snapshot install that discarded the log until the new log start is durable."""
 
     def start_at(self, start: LogStart) -> None:
-        """Move the start of the log with the next write."""
+        """Schedule a new log start, after compaction or a snapshot install, for the next write."""
         if self._start is not None and not self._start.keep and start.keep:
             raise InvariantError(f"{start} is wished for before {self._start} is on disk")
         self._start = start
@@ -72,7 +72,7 @@ class Durability:
         return self._log.last_index > self._log.written_index or state.term != term or state.vote != vote
 
     def hold(self, message: Message, term: Term, vote: NodeId) -> bool:
-        """Hold a message until the current state is durable. Return False if it already is."""
+        """Hold a message until the term, vote and log are durable. Return False if they already are."""
         if self.dirty(term, vote):
             self._held.append(message)
         elif self.inflight:
@@ -82,7 +82,7 @@ class Durability:
         return True
 
     def next_write(self, term: Term, vote: NodeId) -> WriteBatch | None:
-        """Take everything dirty into a write. None when one is in flight or nothing is dirty."""
+        """Return the next WAL write; None if a write is in flight or there is nothing to write."""
         if self.inflight or not self.has_write(term, vote):
             return None
         log = self._log
@@ -92,7 +92,7 @@ class Durability:
         entries = tuple(log.entries[first - log.cache_first :]) if first <= log.last_index else ()
         state: HardState | None = None
         before = self._hard_state
-        # The commit index goes along with other changes and never causes a write itself (rule P7).
+        # The commit index is stored only with other changes, and never causes a write itself (rule P7).
         commit = self._commit(log.last_index)
         if before.term != term or before.vote != vote or before.commit != commit:
             state = self._hard_state = HardState(term, vote, commit)
@@ -110,8 +110,9 @@ class Durability:
         """
         if self._log.last_index == self._log.written_index:
             self._inflight_held, self._held = self._held, []
-        # A stored commit index implies that all entries up to it are on disk. The unwritten entries may
-        # include a verdict on an applied one, so until they are written, store no more than the log's start.
+        # A stored commit index implies that all entries up to it are on disk, and lets a restart replay them.
+        # An unwritten entry may be a verdict that the replay must see. So while any entry is unwritten, don't
+        # raise the stored commit index above the new log start.
         whole = self._log.last_index == self._log.written_index
         commit = self._commit(self._log.written_index if whole else start.index)
         state = self._hard_state = HardState(term, vote, commit)
@@ -123,7 +124,7 @@ class Durability:
         return WriteBatch(self._number, (), state, start)
 
     def _commit(self, last: Index) -> Index:
-        """Return the commit index to be stored, at most `last`.
+        """Return the commit index to store in the hard state, raising it no higher than `last`.
 
         Only applied entries count, because a restart replays up to the stored index unconditionally (rule
         S9).
@@ -139,7 +140,7 @@ class Durability:
         if number != self.inflight:
             raise InvariantError(f"write {number} reported done while write {self.inflight} is in flight")
         self.inflight = 0
-        # A write that was already in flight when the new start was requested does not include it.
+        # If the finished write began before the new log start was scheduled, that start is still not durable.
         self.restarting = self.restarting and self._start is not None
         log = self._log
         # Rule W1: every truncation has lowered `_inflight_last`. So entries overwritten during the write

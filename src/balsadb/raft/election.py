@@ -1,10 +1,10 @@
-"""Leader election: pre-votes, votes, timeouts, and the fast fail-over.
+"""Leader election: pre-votes, votes, timeouts, and fast failover when the leader's connection closes.
 
 A node that stops hearing its leader first asks whether it *would* be elected (pre-vote, thesis 9.6), and
 raises its term only if a quorum says yes. So a node that returns from a partition does not depose a healthy
 leader. A voter rejects pre-votes while it hears a leader, or if the candidate's log is less up to date. Every
-rejection carries the voter's term, which the candidate adopts. Otherwise a longer log in a lower term and a
-shorter log in a higher term could reject each other forever.
+rejection carries the voter's term, which the candidate adopts. Otherwise a node with a longer log but a lower
+term, and a node with a shorter log but a higher term, could reject each other forever.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
     else:
         state.elapsed = 0
         if isinstance(state, Follower) and state.leader != NO_NODE:
-            become_follower(core, core.term, NO_NODE)  # it forgets the leader and does not campaign
+            become_follower(core, core.term, NO_NODE)
 
 
 def leader_lost(core: Core, follower: Follower) -> None:
@@ -46,7 +46,7 @@ def leader_lost(core: Core, follower: Follower) -> None:
 
 
 def hears_leader(core: Core) -> bool:
-    """Tell whether a live leader was heard within an election timeout, or is this node itself."""
+    """Tell whether this node is the leader, or has heard from one within an election timeout."""
     state = core.state
     if isinstance(state, Follower):
         return state.leader != NO_NODE and state.elapsed < core.options.election_ticks
@@ -54,7 +54,7 @@ def hears_leader(core: Core) -> bool:
 
 
 def _hurry(core: Core, state: Follower | PreCandidate | Candidate, patience: int) -> None:
-    """During a fast fail-over, try again after a short random delay (rule M3)."""
+    """Shorten the election timer to a few ticks, if a fast failover is in progress (rule M3)."""
     if core.now < state.hurry_until:
         state.deadline = min(state.deadline, state.elapsed + patience + core.short_ticks())
 
@@ -86,8 +86,8 @@ def campaign_for_transfer(core: Core) -> None:
 def _request_votes(core: Core, hurry_until: int, *, transfer: bool = False) -> None:
     """Ask all voters for their votes in a new term."""
     become_candidate(core, hurry_until)
-    # All of this waits for the disk. A candidate that crashed before its own vote was durable could come
-    # back, be elected again in the same term by the same voters, and so lead it twice.
+    # The vote requests and the candidate's own vote wait until that vote is durable. Otherwise the candidate
+    # could crash, restart, be elected again in the same term, and so lead that term twice.
     core.hold(VoteResponse(core.id, core.id, core.term, True))
     for request in _requests(core, core.term, pre=False, transfer=transfer):
         core.hold(request)
@@ -109,7 +109,7 @@ def _count(core: Core, state: PreCandidate | Candidate) -> None:
         leader = become_leader(core)
         replication.begin_clock(core, leader)
         # Entries of earlier terms are never committed by counting replicas (Raft paper, Figure 8). Committing
-        # this no-op commits them too. It is exempt from the limit of rule B1.
+        # this no-op commits them too. The no-op is exempt from the limit on uncommitted bytes (rule B1).
         replication.append_own(core, leader, EntryKind.NOOP, b"")
 
 
@@ -117,27 +117,27 @@ def _count(core: Core, state: PreCandidate | Candidate) -> None:
 
 
 def handle_vote_request(core: Core, message: VoteRequest) -> None:
-    """Answer a vote or pre-vote request. Membership is judged by the candidate's configuration (rule M1)."""
+    """Answer a vote or pre-vote request, even from a node outside this node's configuration (rule M1)."""
     if message.pre:
         _handle_pre_vote_request(core, message)
         return
     if message.term > core.term:
         if hears_leader(core) and not message.transfer:
-            _refuse(core, message)  # a candidate that does not hear the leader can't depose it
+            _refuse(core, message)  # a candidate must not depose a leader that this node hears
             return
         become_follower(core, message.term, NO_NODE, _hurry_of(core))
     state = core.state
     if (
         message.term < core.term
         or not core.may_grant()
-        or core.vote not in (NO_NODE, message.source)  # a candidate or leader voted for itself
+        or core.vote not in (NO_NODE, message.source)  # a candidate or leader has its own vote
         or state.leader not in (NO_NODE, message.source)
         or not core.log.up_to_date(message.last_index, message.last_term)
     ):
         _refuse(core, message)
         return
     core.vote = message.source
-    # Reset the election timer, but keep a fast failover in effect.
+    # Reset the election timer, but keep `hurry_until`, so that a fast failover continues.
     become_follower(core, core.term, state.leader, _hurry_of(core))
     # One vote per term, also across a crash: the vote is durable before it is given.
     core.hold(_response(core, message, core.term, True))
@@ -157,7 +157,8 @@ def _handle_pre_vote_request(core: Core, message: VoteRequest) -> None:
     state = core.state
     if isinstance(state, PreCandidate):
         # Two nodes that pre-vote at the same moment would both succeed and split the vote. So the one with
-        # the lower (term, index, id) backs off, and tries again later if the other fails.
+        # the lower (last log term, last log index, node id) backs off, and tries again later if the other
+        # fails.
         theirs = (message.last_term, message.last_index, message.source)
         if theirs > (log.last_term, log.last_index, core.id):
             follower = become_follower(core, core.term, NO_NODE, state.hurry_until)
@@ -174,7 +175,7 @@ def _response(core: Core, message: VoteRequest, term: Term, granted: bool) -> Vo
 
 
 def handle_vote_response(core: Core, message: VoteResponse) -> None:
-    """Count an answer. A refusal from a later term moves this node to that term."""
+    """Count a vote or pre-vote response. A rejection with a higher term moves this node to that term."""
     if message.time_ms and core.heard_time.offset is None:
         core.heard_time.hear(message.time_ms, core.steady_ms)
     if message.pre and message.granted:
@@ -190,7 +191,7 @@ def handle_vote_response(core: Core, message: VoteResponse) -> None:
     elif message.term == core.term and isinstance(core.state, Candidate):
         state = core.state
         if not message.granted:
-            # In a fast failover this may be a split vote. Retry soon, after votes in flight can arrive.
+            # The vote may be split. In a fast failover, retry soon, but leave time for votes in flight.
             state.votes.setdefault(message.source, False)
             _hurry(core, state, core.options.lost_ticks_max)
             return

@@ -1,7 +1,7 @@
 """The one encoded form of a log entry.
 
 An entry is encoded once, by the leader that appends it. The same bytes go into the leader's WAL, to the
-followers, and into their WALs, so the checksum made at the source guards it everywhere (rule W4).
+followers, and into their WALs, so the leader's checksum protects the entry everywhere (rule W4).
 
     offset  size  field
     0       4     length of what follows the checksum, little endian
@@ -25,10 +25,10 @@ from balsadb.errors import ProtocolError
 from balsadb.raft.types import NUMBER_MAX, Entry, EntryKind, Index, Millis, Term
 
 RECORD_ENTRY: Final = 1
-"""Record kind of an entry inside the WAL; the other kinds belong to `storage`."""
+"""WAL record kind of a log entry. The other record kinds are defined in `balsadb.storage`."""
 
 PAYLOAD_BYTES_MAX: Final = 64 * 1024 * 1024
-"""No entry's payload may be larger; far above any batch that a node makes."""
+"""Size limit of an entry's payload, far above the size of any batch that a node builds."""
 
 _FRAME: Final = struct.Struct("<II")
 _BODY: Final = struct.Struct("<BQQQB")

@@ -34,7 +34,7 @@ def follow(core: Core, source: NodeId) -> Follower:
 def handle_append(core: Core, message: Append) -> None:
     """Append the entries if the consistency check passes; otherwise reject with a conflict hint."""
     state = core.state
-    # The common case of `follow`, inlined for speed.
+    # Inline `follow` for the common case of an already known leader, for speed.
     if isinstance(state, Follower) and state.leader == message.source:
         state.elapsed = 0
         follower = state
@@ -42,7 +42,7 @@ def handle_append(core: Core, message: Append) -> None:
         follower = follow(core, message.source)
     log = core.log
     prev = message.prev_index
-    # Everything is checked before anything is changed: a malformed message leaves no trace.
+    # Validate all entries before changing the log, so that a malformed message appends nothing.
     entries = _checked(message) if message.entries else ()
     _see_round(follower, message.round)
     if prev >= log.base_index and log.term_at(prev) != message.prev_term:
@@ -64,7 +64,7 @@ def handle_append(core: Core, message: Append) -> None:
 
 
 def _checked(message: Append) -> list[Entry]:
-    """Decode the entries and check that they are what the message claims (rule W4)."""
+    """Decode an append's entries, and validate their checksums, indexes and terms (rule W4)."""
     entries: list[Entry] = []
     index, term = message.prev_index, message.prev_term
     for encoded in message.entries:
@@ -83,7 +83,7 @@ def _checked(message: Append) -> list[Entry]:
 
 
 def _merge(core: Core, entries: list[Entry]) -> None:
-    """Append what is missing. Only an entry of another term at the same index is a conflict."""
+    """Append the entries that the log lacks, first truncating it at any entry whose term conflicts."""
     log = core.log
     for entry in entries:
         if entry.index <= log.base_index:
@@ -93,7 +93,7 @@ def _merge(core: Core, entries: list[Entry]) -> None:
             if here == entry.term:
                 continue
             if entry.index <= log.commit_index:
-                # Never happens; if it does, losing the entry silently would be worse.
+                # Raft never replaces a committed entry. Fail rather than lose one silently.
                 raise InvariantError(
                     f"the leader's entry ({entry.term}, {entry.index}) conflicts with the committed one of "
                     f"term {here} (commit index {log.commit_index})"
@@ -110,7 +110,7 @@ def _reject(core: Core, follower: Follower, message: Append) -> None:
             f"the leader's entry {prev} has term {message.prev_term} and this log has {log.term_at(prev)}, "
             f"but they agreed up to {follower.verified} (commit index {log.commit_index})"
         )
-    # The verified prefix certainly agrees, so the hint never lies below it.
+    # The logs are known to match up to `verified`, so the conflict hint is never below that index.
     hint = max(log.agreement_at_most(prev, message.prev_term), follower.verified)
     core.outbox.append(
         AppendResponse(
@@ -139,7 +139,7 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.time_ms:
         core.heard_time.hear(message.time_ms, core.steady_ms)
     else:
-        core.heard_time = HeardTime()  # a leader of version 0.1.0 uses wall clocks only
+        core.heard_time = HeardTime()  # a 0.1.0 leader sends no log time, so drop the estimate
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)
@@ -159,7 +159,7 @@ def handle_commit_advance(core: Core, message: CommitAdvance) -> None:
 
 
 def _take_commit(core: Core, follower: Follower) -> None:
-    # What lies past the verified prefix may still be another leader's.
+    # Entries after `verified` may come from another leader, so they must not be committed yet.
     commit = min(follower.leader_commit, follower.verified)
     if commit > core.log.commit_index:
         core.commit_to(commit)
@@ -172,7 +172,7 @@ def _see_round(follower: Follower, number: Round) -> None:
 
 
 def durable_moved(core: Core, follower: Follower) -> None:
-    """Schedule an acknowledgement if more of the verified prefix has become durable."""
+    """Schedule an acknowledgement if more entries that match the leader's log have become durable."""
     if follower.leader and _match(core, follower) > follower.acked:
         follower.ack_due = True
 
@@ -184,15 +184,15 @@ def restored(core: Core, follower: Follower) -> None:
 
 
 def _match(core: Core, follower: Follower) -> Index:
-    # rule W1: only what is both equal to the leader's and on this disk is acknowledged.
+    # Acknowledge only entries that both match the leader's log and are durable here (rule W1).
     return min(follower.verified, core.log.durable_index)
 
 
 def flush(core: Core, follower: Follower) -> None:
     """Send the pending responses to the leader, once per `ready`. Call only if `Core.may_acknowledge`.
 
-    A read round is acknowledged on receipt, without waiting for the disk (rule R4): it only says that this
-    node still follows the leader.
+    A ReadIndex round is acknowledged on receipt, without waiting for the disk (rule R4): the acknowledgement
+    only says that this node still follows the leader.
     """
     leader = follower.leader
     if follower.ack_due:

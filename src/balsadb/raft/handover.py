@@ -16,7 +16,10 @@ from balsadb.raft.types import NO_NODE, NodeId
 
 
 def begin(core: Core, leader: Leader, target: NodeId) -> NodeId:
-    """Start a transfer to `target`, or to the best follower if `NO_NODE`. Return its id, or `NO_NODE`."""
+    """Start a leadership transfer to `target`, or to the most up-to-date voter if `target` is `NO_NODE`.
+
+    Returns the target's id, or `NO_NODE` if no transfer was started.
+    """
     peer = leader.progress.get(target) if target != NO_NODE else _best(core, leader)
     if peer is None or peer.id not in core.configuration.voters or leader.transfer_to != NO_NODE:
         return NO_NODE
@@ -28,7 +31,7 @@ def begin(core: Core, leader: Leader, target: NodeId) -> NodeId:
 
 
 def _best(core: Core, leader: Leader) -> Progress | None:
-    """Return the voter that was heard lately and has most of the log; None when there is none."""
+    """Return the recently heard voter with the highest match index; None if there is none."""
     recent = core.now - core.options.election_ticks
     able = [
         peer
@@ -54,7 +57,7 @@ def abort_if_overdue(core: Core, leader: Leader) -> None:
 
 
 def handle_timeout_now(core: Core, message: TimeoutNow) -> None:
-    """Campaign at once, by order of the leader."""
+    """Campaign at once, because the leader is transferring leadership to this node."""
     state = core.state
     if isinstance(state, Follower) and state.leader == message.source and core.may_campaign():
         election.campaign_for_transfer(core)

@@ -1,9 +1,9 @@
-"""Facts that hold for every node at every moment, and for every step from one moment to the next.
+"""Raft invariants, checked on a node's state and on each step from one state to the next.
 
 Tests and the simulator observe a node before and after each step, so they can check what no inline assertion
-could: that a leader never rewrites its own log, and that a vote never changes. Role changes are checked where
-they happen, in `transitions.py`. Error messages are formatted only on a violation, because the simulator
-checks after every step.
+could: that a leader never rewrites its own log, and that a vote never changes within a term. Role changes are
+checked where they happen, in `transitions.py`. Error messages are formatted only on a violation, because the
+simulator checks after every step.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.raft.types import NO_NODE
 
 
 class Observation:
-    """The values of a node that are compared before and after a step."""
+    """The term, vote, role and log indexes of a node, recorded for comparison across a step."""
 
     def __init__(self, node: Node) -> None:
         core, log = node.core, node.log
@@ -36,7 +36,7 @@ class Observation:
 
 
 def check(node: Node) -> None:
-    """Raise InvariantError when a static fact does not hold."""
+    """Raise InvariantError if the node's current state violates an invariant."""
     core = node.core
     _check_log(core)
     _check_configuration(core)
@@ -45,7 +45,7 @@ def check(node: Node) -> None:
 
 
 def check_step(before: Observation, node: Node) -> Observation:
-    """Check a node after a step, and the step itself; return the new observation."""
+    """Check a node's state after a step, and how it changed since `before`; return the new observation."""
     check(node)
     after = Observation(node)
     if after.term < before.term:

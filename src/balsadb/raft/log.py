@@ -4,9 +4,10 @@
       |------------|----------------------|-----------------|-------|----------------|--------|---------|
       compacted      on disk only: Fetch      in memory
 
-The orders that always hold: applied <= commit <= last, durable <= written <= last, and nothing above
-`durable` is ever evicted from memory (rule B2). `commit` may pass `durable`: a majority of *other* nodes
-suffices. Terms are kept for every index, as runs, so that consistency checks never wait for the disk.
+Invariants: applied <= commit <= last, durable <= written <= last, and nothing above `durable` is ever evicted
+from memory (rule B2). `commit` may pass `durable`: an entry also commits when only *other* nodes form the
+majority. The terms of all indexes stay in memory, run-length encoded, so that consistency checks never wait
+for the disk.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ ENTRY_MEMORY_BYTES: Final = 160
 """Memory overhead of a cached entry's Python objects, on top of its encoded bytes."""
 
 NO_TERM: Final[Term] = -1
-"""Term of an index that is not in the log (compacted, or past the end): equals no real term."""
+"""Returned as the term of an index that is compacted or past the log's end; equals no real term."""
 
 
 class Log:
@@ -49,9 +50,9 @@ class Log:
     )
 
     def __init__(self, recovered: Recovered, applied: Index, cache_bytes_max: int) -> None:
-        """Begin with what is on disk; everything in it is durable."""
+        """Start from the log recovered from disk, all of which is durable."""
         self.base_index: Index = recovered.first_index - 1
-        """Index right before the first one present; its term is known unless the log was never compacted."""
+        """Index just before the log's first entry: the last compacted index, 0 before any compaction."""
         self.last_index: Index = recovered.last_index
         self._run_firsts: list[Index] = [first for first, _ in recovered.terms]
         self._run_terms: list[Term] = [term for _, term in recovered.terms]
@@ -60,20 +61,21 @@ class Log:
             self._run_terms.insert(0, 0 if self.base_index == 0 else NO_TERM)
         self.last_term: Term = self._run_terms[-1]
         self.last_time_ms: Millis = recovered.last_time_ms
-        """Log time of the last entry; after a truncation to before the cache, an upper bound of it."""
+        """Log time of the last entry; only an upper bound after a truncation that emptied the cache."""
         self.entries: list[Entry] = list(recovered.tail)
         """Cached entries: `cache_first`..`last_index`."""
         self.cache_first: Index = self.last_index + 1 - len(self.entries)
         self._cache_bytes = sum(len(entry.encoded) + ENTRY_MEMORY_BYTES for entry in self.entries)
         self._cache_bytes_max = cache_bytes_max
         self.durable_index: Index = self.last_index
-        """Everything up to here is on this node's disk as it is in this log (rule W1)."""
+        """The log is durable on this node's disk up to this index (rule W1)."""
         self.written_index: Index = self.last_index
-        """Everything up to here was handed to the disk."""
+        """Entries up to this index were handed to the driver for writing, but may not be durable yet."""
         self.commit_index: Index = max(recovered.hard_state.commit, self.base_index, applied)
         self.applied_index: Index = applied
         self.appliers: list[Entry] = list(recovered.appliers)
-        """The `Appliers` entries in the log, which take effect before earlier ones are applied (rule S9)."""
+        """The log's `Appliers` entries, which list the processes that may apply entries. They are kept
+        separately because they take effect on commit, before earlier entries are applied (rule S9)."""
         self._check_start()
 
     def _check_start(self) -> None:
@@ -91,7 +93,7 @@ class Log:
 
     @property
     def first_index(self) -> Index:
-        """First index present."""
+        """Index of the first entry that is not compacted."""
         return self.base_index + 1
 
     # ------------------------------------------------------------------- terms
@@ -106,7 +108,7 @@ class Log:
         return self._run_terms[bisect_right(firsts, index) - 1]
 
     def runs(self) -> tuple[tuple[Index, Term], ...]:
-        """Return the runs of equal terms: (first index, term), ascending."""
+        """Return the log's terms, run-length encoded as ascending (first index, term) pairs."""
         return tuple(zip(self._run_firsts, self._run_terms, strict=True))
 
     def up_to_date(self, last_index: Index, last_term: Term) -> bool:
@@ -114,10 +116,10 @@ class Log:
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def agreement_at_most(self, index: Index, term: Term) -> Index:
-        """Return the highest index <= `index` whose term here is <= `term`.
+        """Return the highest index <= `index` at which this log's term is <= `term`.
 
-        Above it the other log, which has `term` at `index`, can't equal this one: terms never decrease
-        along a log. So one answer skips whole terms (Raft paper, end of 5.3).
+        Another log that has `term` at `index` can't match this one above the result, because terms never
+        decrease along a log. This lets a rejected append back up by whole terms (Raft paper, end of 5.3).
         """
         index = min(index, self.last_index)
         position = bisect_right(self._run_firsts, index) - 1
@@ -199,7 +201,7 @@ class Log:
         self.cache_first, self._cache_bytes = index + 1, 0
 
     def _evict(self) -> None:
-        """Drop the oldest durable entries until three quarters of the cache are used (rule B2)."""
+        """Evict the oldest durable entries until the cache is at most three quarters full (rule B2)."""
         goal = self._cache_bytes_max * 3 // 4
         size, count = self._cache_bytes, 0
         evictable = self.durable_index - self.cache_first + 1
@@ -226,7 +228,7 @@ class Log:
 
 
 def bounded(entries: Sequence[Entry], bytes_max: int) -> list[Entry]:
-    """Return the first entries of at most `bytes_max` bytes, but at least one."""
+    """Return the longest prefix of `entries` that fits in `bytes_max` bytes, but at least one entry."""
     size = 0
     for count, entry in enumerate(entries):
         size += len(entry.encoded)

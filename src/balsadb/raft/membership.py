@@ -5,7 +5,7 @@
 3. Finished: the new voters decide alone. The ids of removed nodes are never reused.
 
 The configuration itself holds the plan, so any later leader can complete it. A leader takes at most one step
-for each tick, and only when the step before is committed.
+per tick, and only once the previous step is committed.
 
 A leader that is being removed leads until the joint configuration is committed, and then transfers leadership
 to a remaining voter. If that fails, it completes the change itself and steps down.
@@ -60,7 +60,7 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
     """Return the configuration that begins a change, or `old` itself when nothing is left to do.
 
     Raises Denial. A change that only removes voters enters joint consensus at once. While new nodes are
-    catching up, they may be removed again, and the voters that they replace may still be named.
+    catching up, a further request may remove them again, or name the voters that they are to replace.
     """
     _check_names(old, add, remove)
     named = {member.id for member in add}
@@ -85,7 +85,8 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         raise Denial(Verdict.REFUSED, "the last voter can't be removed")
     if stay.promote:
         return stay
-    # No learner has to catch up. If the new nodes were withdrawn, the voters they were to replace stay.
+    # No learner has to catch up. Either this request only removes voters, or the new nodes were removed
+    # again; in that case the voters that they were to replace stay.
     return joint(stay) if retiring else replace(stay, retire=())
 
 
@@ -116,7 +117,7 @@ def _members(old: Sequence[Member], add: Sequence[Member]) -> tuple[Member, ...]
 
 
 def joint(old: Configuration) -> Configuration:
-    """Return the joint configuration for what is planned (thesis 4.3)."""
+    """Return the joint configuration that carries out `old.promote` and `old.retire` (thesis 4.3)."""
     return replace(
         old,
         voters=_sorted({*old.voters, *old.promote} - set(old.retire)),
@@ -128,7 +129,7 @@ def joint(old: Configuration) -> Configuration:
 
 
 def final(old: Configuration) -> Configuration:
-    """Return the configuration that follows a joint one. Voters only in the old half are removed."""
+    """Return the configuration that ends joint consensus. Voters that are only in `outgoing` are removed."""
     gone = set(old.outgoing) - set(old.voters)
     return replace(
         old,
@@ -150,7 +151,7 @@ def _shown(nodes: Collection[NodeId]) -> str:
 
 
 def handle_request(core: Core, message: ChangeRequest) -> None:
-    """Try to start the requested change, and respond with the verdict."""
+    """Try to start the requested membership change or leadership transfer, and send a `ChangeResponse`."""
     try:
         _begin(core, message)
         verdict, reason = Verdict.BEGUN, ""
@@ -195,7 +196,7 @@ def _begin(core: Core, message: ChangeRequest) -> None:
 
 
 def _check_settled(core: Core, leader: Leader) -> None:
-    """Deny a change until the leader has committed in its term, and while another one is uncommitted."""
+    """Deny a change if the leader has committed nothing in its term, or another change is uncommitted."""
     if core.log.commit_index < leader.first_index:
         raise Denial(Verdict.LATER, "the leader has not committed an entry of its own term yet")
     if core.configurations.index > core.log.commit_index:
@@ -221,13 +222,17 @@ def _alive(core: Core, leader: Leader, node: NodeId) -> bool:
     if node == core.id:
         return True
     peer = leader.progress.get(node)
-    # A new leader initializes `heard` to now, so only a clock offset proves that the peer has responded.
+    # A new leader sets `heard` to the current tick for all peers. `clock_offset` is set only by a response,
+    # so it proves that the peer has really been heard.
     recent = core.now - core.options.election_ticks
     return peer is not None and peer.clock_offset is not None and peer.heard > recent
 
 
 def lacking(core: Core, leader: Leader, voters: Sequence[NodeId], expected: Collection[NodeId]) -> str | None:
-    """Return why `voters` would have no quorum, or None if a majority is alive or in `expected`."""
+    """Explain why `voters` would have no live majority; return None if they would have one.
+
+    Nodes in `expected` count as alive.
+    """
     silent = [node for node in voters if node not in expected and not _alive(core, leader, node)]
     quorum = len(voters) // 2 + 1
     if len(voters) - len(silent) >= quorum:
@@ -242,7 +247,7 @@ def lacking(core: Core, leader: Leader, voters: Sequence[NodeId], expected: Coll
 
 
 def tick(core: Core, leader: Leader) -> None:
-    """Take the next step of a change, also of one that a former leader began (rule M2)."""
+    """Take the next step of a membership change, even one that a former leader began (rule M2)."""
     configuration = core.configuration
     if not configuration.changing or leader.transfer_to != NO_NODE or core.now % core.options.change_ticks:
         return
@@ -260,10 +265,10 @@ def tick(core: Core, leader: Leader) -> None:
 
 
 def _caught_up(core: Core, leader: Leader, node: NodeId) -> bool:
-    """Tell whether a learner may become a voter: it has caught up, and its directory is bound (rule W5).
+    """Tell whether a learner may become a voter: it has caught up, and the log has its store id (rule W5).
 
-    The learner must also have the configuration that plans its promotion. Otherwise, if the leader died, it
-    could count as a voter without knowing it, and could not help to elect a new leader.
+    The learner must also have the configuration that plans its promotion. Otherwise, if the leader died, the
+    learner could count as a voter without knowing it, and could not help to elect a new leader.
     """
     peer, member = leader.progress[node], core.configuration.member(node)
     if peer.match < core.configurations.index:

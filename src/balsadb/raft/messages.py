@@ -1,8 +1,8 @@
 """The messages that Raft nodes exchange.
 
-Every message names its sender, its receiver and the sender's term (for pre-votes: the term it would
-campaign in). They are plain values: `wire` turns them into bytes, the simulator passes them as they are.
-Numbers from outside are bounded by their type (`Number`), so a decoder refuses absurd ones.
+Every message names its sender, its receiver and the sender's term (for pre-votes: the term it would campaign
+in). They are plain values: `wire` turns them into bytes, the simulator passes them as they are. The type
+`Number` limits integer fields, so the decoder rejects values that are out of range.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ class VoteRequest(_Base, frozen=True, tag=1):
     last_term: Number
     pre: bool = False
     transfer: bool = False
-    """True in a leadership transfer: voters grant it even though they hear a leader (rule M3)."""
+    """True in a leadership transfer: voters grant the vote even though they hear a leader (rule M3)."""
 
 
 class VoteResponse(_Base, frozen=True, tag=2):
     """Answers a `VoteRequest`.
 
-    A refusal carries the voter's own term, so that terms catch up; a granted pre-vote
-    carries the term that was asked about.
+    A refusal carries the voter's own term, so that the candidate can adopt it; a granted pre-vote carries the
+    term that was asked about.
     """
 
     granted: bool
@@ -54,34 +54,34 @@ class VoteResponse(_Base, frozen=True, tag=2):
     clock_ms: Number = 0
     """Sender's wall clock (rule S6)."""
     time_ms: Number = 0
-    """Log time, for a candidate that does not know it yet (rule S6); 0 if the sender doesn't either."""
+    """The sender's estimate of log time, for a candidate that has none (rule S6); 0 if unknown."""
 
 
 class Append(_Base, frozen=True, tag=3):
-    """Entries for a follower; without entries, a probe of what its log holds."""
+    """Raft's AppendEntries request. With no entries, it only probes whether the follower's log matches."""
 
     prev_index: Number
     """Index right before the first entry."""
     prev_term: Number
     commit: Number
-    """Leader's commit index; the follower takes it only up to what it has verified."""
+    """The leader's commit index. The follower commits only as far as its log is known to match."""
     round: Number
-    """Newest read round when the message was made (rule R2)."""
+    """The leader's newest ReadIndex round when the message was built (rule R2)."""
     entries: tuple[bytes, ...] = ()
     """Encoded entries (`raft/entry.py`), consecutive from `prev_index` + 1."""
 
 
 class AppendResponse(_Base, frozen=True, tag=4):
-    """Acknowledges entries that are verified against this leader **and** durable (rule W1), or rejects."""
+    """Rejects an `Append`, or acknowledges entries that match the leader's log and are durable (rule W1)."""
 
     match: Number
     """All entries up to here equal the leader's and are on the follower's disk. 0 in a rejection."""
     rejected: bool = False
     """True when the entry at `prev_index` did not match."""
     prev_index: Number = 0
-    """In a rejection: the `prev_index` that was refused, so that stale rejections are told apart."""
+    """In a rejection: the `prev_index` of the rejected `Append`, so the leader can spot stale rejections."""
     hint_index: Number = 0
-    """In a rejection: the last index at which the logs may still agree (term-level back-up)."""
+    """In a rejection: the last index at which the logs may still match, skipping conflicting terms."""
     hint_term: Number = 0
     """In a rejection: the follower's term at `hint_index`."""
     clock_ms: Number = 0
@@ -89,16 +89,17 @@ class AppendResponse(_Base, frozen=True, tag=4):
 
 
 class Heartbeat(_Base, frozen=True, tag=5):
-    """Keeps leadership and carries a read round; never held back by a full append window (rule R4)."""
+    """The leader's heartbeat, with its ReadIndex round. A full append window never delays it (rule R4)."""
 
     commit: Number
-    """Leader's commit index; the follower takes it only up to what it has verified."""
+    """The leader's commit index. The follower commits only as far as its log is known to match."""
     round: Number
-    """Newest read round when the message was made (rule R2)."""
+    """The leader's newest ReadIndex round when the message was built (rule R2)."""
     sent: Number = 0
-    """Last index that was sent to this follower before this message, lost or not."""
+    """Index of the last entry sent to this follower before this heartbeat, whether or not it arrived."""
     match: Number = 0
-    """What the leader counts as durable on this follower: a log that ends below has lost entries (W5)."""
+    """The leader's match index for this follower. A follower with a shorter log has lost entries (rule
+    W5)."""
     time_ms: Number = 0
     """Log time, from which the next leader continues (rule S6). Version 0.1.0 does not send it."""
     matches: tuple[tuple[Number, Number], ...] = ()
@@ -108,35 +109,37 @@ class Heartbeat(_Base, frozen=True, tag=5):
 class RoundAck(_Base, frozen=True, tag=6):
     """Confirms that the sender still followed this leader when it got `round` (rules R2, R4).
 
-    It also repeats what the follower has, so that a lost append or a lost acknowledgement is noticed by
-    the next heartbeat at the latest.
+    It also reports how far the follower's log matches, so that a lost append or a lost acknowledgement is
+    noticed by the next heartbeat at the latest.
     """
 
     round: Number
-    """0 confirms no round (the sender is not eligible to, rule W5)."""
+    """The newest ReadIndex round that the sender has received; 0 confirms no round."""
     verified: Number = 0
-    """The sender's log equals the leader's up to here; perhaps not yet on its disk."""
+    """The sender's log matches the leader's up to this index, but may not be durable that far."""
     match: Number = 0
-    """As in `AppendResponse`: verified and durable."""
+    """The sender's log matches the leader's and is durable up to this index."""
     sent: Number = 0
-    """Echo of `Heartbeat.sent`; 0 when an append is answered. `verified` below it: something was lost."""
+    """Echo of `Heartbeat.sent`; 0 in response to an `Append`. If `verified` is lower, an append was lost."""
     clock_ms: Number = 0
     """Sender's wall clock (rule S6)."""
     waits: bool = False
-    """True if the sender has subscribed, tracking or blocked clients, and needs commits at once (rule P7)."""
+    """True if the sender has subscribed, tracking or blocked clients, and so must be told of each commit at
+    once (rule P7)."""
 
 
 class Propose(_Base, frozen=True, tag=7):
-    """Payloads that a follower wants appended in exactly the term of this message (rule P1)."""
+    """Payloads forwarded to the leader, which may append them only in this message's term (rule P1)."""
 
     payloads: tuple[bytes, ...]
 
 
 class ProposeRejected(_Base, frozen=True, tag=8):
-    """A hint that the receiver of a `Propose` did not append it. Proves nothing (rule P1)."""
+    """A hint that a `Propose` was not appended. An earlier copy of it may still be in the log (rule P1)."""
 
     busy: bool = False
-    """True when it leads but its bound on uncommitted bytes is reached; False when it does not lead."""
+    """True if the leader is at `uncommitted_bytes_max` or is transferring leadership; False if the `Propose`
+    reached a node that does not lead its term."""
 
 
 class ReadIndexRequest(_Base, frozen=True, tag=9):
@@ -154,7 +157,7 @@ class ReadIndexResponse(_Base, frozen=True, tag=10):
     counter: Number
     index: Number
     clock_ms: Number = 0
-    """Log time, for TTL answers (rule S6); version 0.1.0 gives the leader's wall clock."""
+    """The leader's log time, for computing TTLs (rule S6). Version 0.1.0 sends its wall clock instead."""
 
 
 class CommitAdvance(_Base, frozen=True, tag=11):
@@ -167,7 +170,7 @@ class StateRequest(_Base, frozen=True, tag=12):
     """Requests a snapshot, for a follower whose log is intact but whose state is lost (rule W5)."""
 
     index: Number
-    """The base index of the follower's log: an older snapshot would leave a gap."""
+    """The last compacted index of the follower's log. A snapshot before it would leave a gap."""
 
 
 class TimeoutNow(_Base, frozen=True, tag=13):
@@ -184,13 +187,14 @@ class ChangeRequest(_Base, frozen=True, tag=15):
     number: Number
     """Identifies the request; echoed in the response."""
     based_on: Number
-    """`fingerprint` of the configuration that the change was made for (rule M2)."""
+    """`fingerprint` of the configuration to be changed. The leader denies the request if it differs from that
+    of the current one (rule M2)."""
     add: tuple[Member, ...] = ()
     """Nodes that are to become voters."""
     remove: tuple[Number, ...] = ()
     """Members to remove."""
     transfer: bool = False
-    """True to transfer leadership instead, to `successor` or, if that is 0, to the best follower."""
+    """True for a leadership transfer to `successor`; a `successor` of 0 means the most up-to-date voter."""
     successor: Number = 0
 
 
@@ -219,18 +223,19 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     reached: Number = 0
     """The highest index that this process has ever applied; above `applied` after a rollback."""
     returned: Number = 0
-    """The sender has given up every admission up to this index (`replica/appliers.py`)."""
+    """The sender has given up the permissions to apply entries that `Appliers` entries up to this index
+    granted it (`replica/appliers.py`)."""
     failed: Number = 0
-    """Index of the entry that raised on the sender and blocks it; 0 for none."""
+    """Index of the entry at which the sender is stuck because applying it raised; 0 for none."""
     position: Number = 0
-    """Position of the failure within that entry."""
+    """Position of the failed command within the entry `failed`."""
     verdicts: Number = 0
-    """Number of verdicts on that entry that the sender followed when it failed."""
+    """Number of verdicts that the sender already obeyed for the entry `failed` when it raised."""
     forced: bool = False
-    """True when the entry has not run at all, because an operator wants it skipped."""
+    """True if the entry `failed` has not run at all, because an operator named it in `--skip-entry`."""
     diverged: bool = False
     donor: Number = 0
-    """The node from which it wants a snapshot; 0 for none."""
+    """The node from which the sender wants a snapshot; 0 for none."""
     checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
     """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
 

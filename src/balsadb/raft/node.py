@@ -1,8 +1,8 @@
-"""One Raft node: the public face of the core.
+"""One Raft node: the public interface of this package.
 
-Inputs go in by method and change only memory. `ready` says what to do about them: what to write, what to
-send, what to apply, which reads are confirmed. The driver calls it when `has_ready` says so, and reports
-back with `persisted`, `applied` and `fetched`.
+Methods that take input change only memory. `ready` then says what to write, what to send, what to apply, and
+which reads are confirmed. The driver calls `ready` when `has_ready` is true, and reports back with
+`persisted`, `applied` and `fetched`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ __all__ = ["Node", "Options", "Recovered", "Role"]
 
 
 class Node:
-    """A server's part in the consensus."""
+    """One server's Raft instance, which does no I/O itself."""
 
     def __init__(
         self,
@@ -60,9 +60,9 @@ class Node:
     ) -> None:
         """Start as a follower from what storage recovered.
 
-        `initial` is the configuration before the first MEMBERSHIP entry; `applied` the index that the
-        state machine has already applied (before the log's start: its state is lost, rule W5); `boot` a
-        number never used before by this node id (rule R3).
+        `initial` is the configuration before the first MEMBERSHIP entry. `applied` is the state machine's
+        applied index; if it is before the start of the log, the node needs a snapshot (rule W5). `boot` must
+        never have been used before with this node id (rule R3).
         """
         self._core = Core(node_id, initial, recovered, options, random, wall_ms, applied, boot)
         self._log = self._core.log
@@ -96,17 +96,17 @@ class Node:
 
     @property
     def log(self) -> Log:
-        """The log; not to be changed."""
+        """The log; callers must not modify it."""
         return self._log
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to here is committed."""
+        """Index of the last entry that this node knows to be committed."""
         return self._log.commit_index
 
     @property
     def applied_index(self) -> Index:
-        """Everything up to here is applied."""
+        """Index of the last entry that the state machine has applied."""
         return self._log.applied_index
 
     @property
@@ -121,16 +121,16 @@ class Node:
 
     @property
     def durable_index(self) -> Index:
-        """Everything up to here is on this node's disk."""
+        """Index of the last entry that is durable on this node's disk."""
         return self._log.durable_index
 
     def matches(self) -> Mapping[NodeId, Index]:
-        """As leader, how far each other member's log is known to be on its disk; empty otherwise."""
+        """Return each other member's match index if this node leads; otherwise an empty mapping."""
         state = self._core.state
         return {peer.id: peer.match for peer in state.peers} if isinstance(state, Leader) else {}
 
     def others_with(self, index: Index) -> int:
-        """Return how many other nodes are known to have the log on their disks up to an index."""
+        """Return how many other nodes are known to have the log on disk up to `index`."""
         core = self._core
         state = core.state
         if isinstance(state, Leader):
@@ -144,19 +144,22 @@ class Node:
 
     @property
     def stamp_ms(self) -> Millis:
-        """As leader, the log time that an entry appended now would carry; else that of the last entry."""
+        """On a leader, the log time that a new entry would get; on other nodes, that of the last entry."""
         core = self._core
         state = core.state
         return replication.stamp_now(core, state) if isinstance(state, Leader) else core.log.last_time_ms
 
     @property
     def ahead_ms(self) -> int:
-        """As leader, the lead of log time over true time; negative if log time lags (rule S6)."""
+        """On a leader, log time minus the voters' median wall clock (rule S6); 0 on other nodes."""
         state = self._core.state
         return state.clock.offset - state.clock.true_offset if isinstance(state, Leader) else 0
 
     def note_ahead(self, ahead_ms: int) -> None:
-        """Record the lead of log time according to the applied log; it is restored after a full outage."""
+        """Record log time minus the voters' median wall clock, as stored in the applied log.
+
+        After an outage of all nodes, the new leader adds this to the wall clock to resume log time.
+        """
         self._core.ahead_ms = ahead_ms
 
     def note_waiting(self, waiting: bool) -> None:
@@ -164,7 +167,7 @@ class Node:
         self._core.clients_wait = waiting
 
     def settle_time(self) -> None:
-        """As leader, step log time to true time, unless that is before the last entry.
+        """On a leader, step log time to the voters' median wall clock, unless that precedes the last entry.
 
         The step would change every TTL, so the driver calls this only while nothing has an expiry time.
         """
@@ -184,7 +187,7 @@ class Node:
 
     @property
     def gone(self) -> tuple[NodeId, ...]:
-        """Ids whose removal is committed."""
+        """Node ids whose removal is committed."""
         return self._core.configurations.gone
 
     def note_removed(self) -> None:
@@ -203,7 +206,7 @@ class Node:
 
     @property
     def eligible(self) -> bool:
-        """If False, the node doesn't vote, campaign or acknowledge as a voter (rule W5)."""
+        """False if the node may have lost data, and so must not vote, campaign or acknowledge (rule W5)."""
         return self._core.eligible
 
     @eligible.setter
@@ -213,9 +216,10 @@ class Node:
     # ------------------------------------------------------------------ inputs
 
     def tick(self, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
-        """Advance by one tick. Deliver the messages that have already arrived first (rule B3).
+        """Advance by one tick. The caller must first deliver the messages that have arrived (rule B3).
 
-        `steady_ms` is a monotonic clock with any zero. It keeps wall clock jumps out of log time (rule S6).
+        `steady_ms` is a monotonic clock with an arbitrary zero. It keeps wall clock jumps out of log time
+        (rule S6).
         """
         core = self._core
         core.tell_time(wall_ms, steady_ms)
@@ -237,7 +241,7 @@ class Node:
         election.tick(core, state)
 
     def tell_time(self, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
-        """Update both clocks between ticks, so that entries and reads get a current timestamp."""
+        """Update the wall and monotonic clocks between ticks, for timestamping entries and reads."""
         self._core.tell_time(wall_ms, steady_ms)
 
     def step(self, message: Message, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
@@ -248,8 +252,8 @@ class Node:
         if message.target != core.id:
             raise ProtocolError(f"node {core.id} got a message for node {message.target}")
         if message.source in core.configurations.gone:
-            # rule M1: only removed nodes are ignored. A removal that is not committed does not count: the
-            # removed node may be the very leader whose log undoes it.
+            # Rule M1: messages are ignored only from nodes whose removal is committed. A node whose removal
+            # is uncommitted may be the new leader, whose log overwrites that removal.
             if not isinstance(message, Removed):
                 core.outbox.append(Removed(core.id, message.source, core.term))
             return
@@ -259,7 +263,8 @@ class Node:
     def propose(self, payload: bytes, term: Term) -> bool:
         """Propose a COMMANDS payload in exactly `term` (rule P1).
 
-        Returns True if it was appended here or forwarded to the leader of `term`, False if certainly neither.
+        Returns True if the payload was appended here or forwarded to the leader of `term`; False if it was
+        dropped.
         """
         core = self._core
         state = core.state
@@ -298,8 +303,8 @@ class Node:
     def read_index(self, context: int) -> bool:
         """Ask for an index at which a linearizable read may be served.
 
-        If this returns True, `context`, unique per call, comes back in `Ready.reads` or
-        `Ready.dropped_reads`.
+        `context` identifies the read and must be unique per call. If this returns True, `context` later
+        appears in `Ready.reads` or `Ready.dropped_reads`.
         """
         return reads.read_index(self._core, context)
 
@@ -324,9 +329,9 @@ class Node:
     ) -> bool:
         """Ask the leader for a membership change or a leadership transfer; `number` identifies the request.
 
-        Returns False if certainly nothing was sent. Otherwise a response may come in `Ready.answers`; it can
-        be lost, so the caller retries. `based_on` is the `fingerprint` of the configuration that the change
-        was made for, and ensures that the change takes effect at most once (rule M2).
+        Returns False, sending nothing, if no leader is known. Otherwise a response may come in
+        `Ready.answers`; it can be lost, so the caller retries. `based_on` is the `fingerprint` of the
+        configuration to be changed, and ensures that the change takes effect at most once (rule M2).
         """
         core = self._core
         leader = core.state.leader
@@ -351,7 +356,7 @@ class Node:
             election.leader_lost(core, state)
 
     def peer_up(self, peer: NodeId) -> None:
-        """Note that a connection to `peer` is newly open: a leader probes it at once."""
+        """Note that a connection to `peer` has opened. A leader probes that peer's log at once."""
         state = self._core.state
         if isinstance(state, Leader):
             replication.peer_changed(state, peer)
@@ -385,7 +390,7 @@ class Node:
         self._core.wanted_index = index
 
     def compact(self, index: Index) -> None:
-        """Compact the log up to `index`, which a durable checkpoint covers, unless it already is."""
+        """Compact the log up to `index`, which a durable checkpoint covers; a no-op if already done."""
         if index > self._log.base_index:
             self._core.compact(index)
 
@@ -405,12 +410,14 @@ class Node:
         if isinstance(core.state, Leader) or not core.wants(index):
             return False
         if term > core.term:
-            # An earlier process rejected entries in that term and died before the term was durable. A log
-            # must never hold a later term than its node.
+            # The snapshot's term is higher if this node crashed after rejecting an append in that term,
+            # before the term was durable. Adopt it: a node's term must never be below the last term in its
+            # log.
             become_follower(core, term, NO_NODE)
         elif self._contradicts_leader(index, term):
-            # This term's leader has another entry there, so the snapshot was committed in a later term that
-            # this node has not heard of. Leave the term: entries acknowledged to that leader are about to go.
+            # The current leader has a different entry at `index`, so the snapshot was committed in a later
+            # term that this node has not heard of. Move to the next term, because the install discards
+            # entries that were acknowledged to the current leader.
             become_follower(core, core.term + 1, NO_NODE)
         core.restore(index, term, time_ms, configuration)
         if isinstance(core.state, Follower):
@@ -418,7 +425,7 @@ class Node:
         return True
 
     def _contradicts_leader(self, index: Index, term: Term) -> bool:
-        """Tell whether this term's leader has another entry at `index` than a committed one of `term`."""
+        """Tell whether the current leader's entry at `index` is known to have a term other than `term`."""
         core, state = self._core, self._core.state
         here = core.log.term_at(index)
         if index > core.log.last_index or here == term:
@@ -432,7 +439,7 @@ class Node:
             replication.snapshot_ended(core, core.state, follower, index)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
-        """Take entries that were read back from the WAL: from `fetch.first` on, at least one."""
+        """Accept the result of a `Fetch`: at least one entry from the WAL, starting at `fetch.first`."""
         core = self._core
         if fetch.reader == core.id:
             applying.fetched(core, fetch, entries)
@@ -459,9 +466,10 @@ class Node:
         return disk_idle and not core.disk.inflight and core.disk.has_write(core.term, core.vote)
 
     def ready(self, disk_idle: bool, apply: bool = True) -> Ready:
-        """Return everything there is to do now.
+        """Return the work that the driver must do now.
 
-        With `disk_idle` False no write is returned, with `apply` False no entries to be applied.
+        If `disk_idle` is False, the result has no WAL write. If `apply` is False, it has no committed
+        entries.
         """
         core = self._core
         state = core.state
@@ -494,7 +502,7 @@ class Node:
 
 
 def _ignore(core: Core, message: Message) -> None:
-    """Take a message that only ever carries its term, or a hint for which Raft has no use."""
+    """Ignore a message that matters to Raft only for its term."""
 
 
 def _reconcile_term(core: Core, message: Message) -> bool:
@@ -506,13 +514,13 @@ def _reconcile_term(core: Core, message: Message) -> bool:
     if kind is VoteRequest or kind is VoteResponse or kind is Removed:
         return True
     if message.term > core.term:
-        # Only a leader sends these, so the sender is the leader of the new term.
+        # Only leaders send these three kinds, so their sender is the leader of the new term.
         leads = kind is Append or kind is Heartbeat or kind is CommitAdvance
         become_follower(core, message.term, message.source if leads else NO_NODE)
         return True
     if kind is Append or kind is Heartbeat:
-        # Make a stale leader step down. Without this response, a node in a later term would reject the
-        # leader, while all others rejected its pre-votes, forever.
+        # Make the stale leader step down. Otherwise this node would be stuck forever: it rejects the leader
+        # for its lower term, while the nodes that follow that leader reject this node's pre-votes.
         core.outbox.append(AppendResponse(core.id, message.source, core.term, 0, True))
     elif kind is Propose:
         core.outbox.append(ProposeRejected(core.id, message.source, core.term, False))

@@ -1,7 +1,6 @@
 """The limits and timeouts of a Raft node, and the state that it starts from.
 
-Every bound says its unit and what happens when it is reached. Times are in ticks, whose length the driver
-chooses: the core knows no clock.
+Times are in ticks. The driver chooses the length of a tick, since the Raft core reads no clock.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ class Options(msgspec.Struct, frozen=True):
     """A follower that hears no leader campaigns after a random time in [election_ticks, 2 * election_ticks).
     A leader that hears no quorum for election_ticks steps down."""
     heartbeat_ticks: int = 5
-    """A leader sends heartbeats this often."""
+    """Ticks between a leader's heartbeats."""
     lost_ticks_max: int = 3
     """After the loss of the leader's connection a node campaigns after 1..lost_ticks_max ticks (rule M3)."""
     read_retry_ticks: int = 10
@@ -28,25 +27,26 @@ class Options(msgspec.Struct, frozen=True):
     change_ticks: int = 1
     """Ticks between a leader's attempts to advance a membership change (rule M2)."""
     append_bytes_max: int = MIB
-    """Bytes of entries in one `Append`; one entry is always admitted."""
+    """Limit on the bytes of entries in one `Append`. A single entry may exceed it."""
     inflight_messages_max: int = 256
-    """Unacknowledged `Append`s per follower; past it only heartbeats go out to that follower."""
+    """Limit on unacknowledged `Append`s per follower. At the limit, that follower gets only heartbeats."""
     inflight_bytes_max: int = 8 * MIB
-    """Bytes of unacknowledged entries per follower; one `Append` is always admitted."""
+    """Limit on the bytes of unacknowledged entries per follower. The last `Append` sent may exceed it."""
     state_retry_ticks: int = 20
     """Ticks between the snapshot requests of a node that has lost its state (rule W5)."""
     uncommitted_bytes_max: int = 64 * MIB
-    """Bytes of proposals that are not yet committed, durable and applied here; past it a leader refuses
-    proposals (rule B1). One proposal is always admitted."""
+    """Limit on the bytes of proposals that the leader has not yet committed, synced and applied. Beyond it
+    the leader rejects proposals (rule B1). A single proposal may exceed it."""
     cache_bytes_max: int = 32 * MIB
-    """Memory for the newest entries of the log; older ones are fetched from the WAL (rule B2). Entries that
-    are not durable stay whatever their size."""
+    """Memory limit for caching the newest log entries; older ones are read from the WAL (rule B2). Entries
+    that are not yet durable stay cached even above the limit."""
     apply_bytes_max: int = 4 * MIB
-    """Bytes of committed entries in one `Ready`; one entry is always admitted."""
+    """Limit on the bytes of committed entries in one `Ready`. A single entry may exceed it."""
     reads_max: int = 65_536
-    """Reads that wait for a confirmation; past it a read is refused (rule R4)."""
+    """Limit on the reads that wait for ReadIndex confirmation; further reads are rejected (rule R4)."""
     origins_max: int = 65_536
-    """Entries whose origin a leader remembers (rule P7); an older one learns of its commit a little later."""
+    """Limit on the uncommitted entries whose origin the leader remembers, to tell the origin of the commit at
+    once (rule P7). The origins of older entries learn of it with the next message."""
 
     def validate(self) -> None:
         """Raise ValueError when the values make no sense together."""
@@ -60,7 +60,7 @@ class Options(msgspec.Struct, frozen=True):
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """What storage found on disk. The defaults are an empty log."""
+    """The hard state and log that storage recovered from disk. The defaults describe an empty log."""
 
     hard_state: HardState = HardState()
     first_index: Index = 1
@@ -68,8 +68,8 @@ class Recovered(msgspec.Struct, frozen=True):
     last_index: Index = 0
     """Last index present; `first_index` - 1 when the log is empty."""
     terms: tuple[tuple[Index, Term], ...] = ()
-    """Runs of equal terms, ascending: (first index of the run, term). After a compaction the first run may
-    begin at `first_index` - 1, to name the term of the last compacted entry."""
+    """The log's terms, run-length encoded as ascending (first index of the run, term) pairs. After a
+    compaction the first run may begin at `first_index` - 1, to name the term of the last compacted entry."""
     last_time_ms: Millis = 0
     """Log time of the last entry."""
     memberships: tuple[Entry, ...] = ()
@@ -77,4 +77,4 @@ class Recovered(msgspec.Struct, frozen=True):
     tail: tuple[Entry, ...] = ()
     """Newest entries for the memory cache; may be empty."""
     appliers: tuple[Entry, ...] = ()
-    """All `Appliers` entries present in the log (rule S9), ascending."""
+    """All `Appliers` entries in the log, ascending. They list the processes that may apply (rule S9)."""

@@ -1,10 +1,10 @@
-"""What a leader knows of one follower, and how fast it may send to it.
+"""The leader's replication progress and flow control for one follower.
 
 * PROBE: one append at a time, until the follower says where the logs agree.
 * REPLICATE: appends are pipelined. `next` advances on sending, and a bounded window awaits acknowledgements.
 * SNAPSHOT: the follower needs compacted entries, and gets only heartbeats until it has a snapshot.
 
-A lost message is normal. A rejection, a round acknowledgement that lacks what was sent, or a broken
+A lost message is normal. A rejection, a `RoundAck` that shows sent entries to be missing, or a broken
 connection puts the follower back to PROBE, and sending starts again where the logs agree.
 """
 
@@ -19,7 +19,7 @@ from balsadb.raft.types import Entry, Index, NodeId, Round
 
 
 class Pace(Enum):
-    """How appends go to a follower."""
+    """A follower's replication mode: one probe at a time, pipelined appends, or waiting for a snapshot."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -55,10 +55,10 @@ class Progress:
     )
 
     def __init__(self, node: NodeId, next_index: Index, now: int, votes: bool) -> None:
-        """Begin by probing right before `next_index`."""
+        """Start in PROBE, with `next_index` as the first index to send."""
         self.id = node
         self.votes = votes
-        """False for a learner, which confirms no round."""
+        """True for a voter; False for a learner, whose acknowledgements confirm no reads."""
         self.pace = Pace.PROBE
         self.match: Index = 0
         """The follower's log is known to be durable and equal to the leader's up to this index."""
@@ -67,24 +67,24 @@ class Progress:
         self.probe_sent = False
         """In PROBE: True while the probe is in flight, which pauses further appends."""
         self.sent: Index = 0
-        """Last index sent, or probed for, since the pace changed."""
+        """Last index covered by an append to this follower since its `Pace` last changed."""
         self.inflight: deque[tuple[Index, int]] = deque()
         """(last index, bytes) of each unacknowledged append, in order."""
         self.inflight_bytes = 0
         self.round_sent: Round = 0
-        """Newest round in a message to this follower."""
+        """Newest ReadIndex round sent to this follower."""
         self.commit_sent: Index = 0
-        """Newest commit index in a message to this follower."""
+        """Highest commit index sent to this follower."""
         self.heard = now
         """Tick of the last message from this follower, for check-quorum."""
         self.slow = False
-        """True if the follower lacked committed entries on disk when the last race ended (`thrifty.py`)."""
+        """True if the follower was not in the fastest quorum when that was last measured (`thrifty.py`)."""
         self.spared = False
         """True if the follower is sent entries only once per tick (`thrifty.py`)."""
         self.needed = now
         """Tick at which the follower last forwarded a proposal or a ReadIndex request."""
         self.waits = False
-        """True if the follower has subscribed, tracking or blocked clients, and needs commits at once."""
+        """True if the follower has subscribed, tracking or blocked clients, so it is sent commits at once."""
         self.clock_offset: int | None = None
         """The follower's wall clock minus the leader's monotonic clock; None until known (rule S6)."""
         self.fetching: Fetch | None = None
@@ -101,9 +101,9 @@ class Progress:
     def catching_up(self, last_index: Index, now: int, short: int) -> bool:
         """Advance the catch-up rounds of thesis 4.2.1, and tell whether the follower has caught up.
 
-        In each round it gets what was in the log when the round began. When a round takes less than an
-        election timeout, so will the rest, and as a voter the follower delays commits by no more than an
-        election would.
+        Each round replicates the entries that were in the leader's log when the round began. The follower has
+        caught up once a round takes less than `short` ticks, an election timeout: as a voter it would then
+        delay commits by no more than an election does.
         """
         if self.match >= self.catch_up_to:
             if self.catch_up_to:
@@ -114,7 +114,7 @@ class Progress:
         return self.caught_up
 
     def become_probe(self, next_index: Index) -> None:
-        """Send one append at `next_index` and wait for the response."""
+        """Switch to PROBE: one append, starting at `next_index`, is sent and its response awaited."""
         self.pace = Pace.PROBE
         self.spared = False
         self.next = max(next_index, self.match + 1)
@@ -124,7 +124,7 @@ class Progress:
         self.inflight_bytes = 0
 
     def become_replicate(self, next_index: Index) -> None:
-        """Pipeline from `next_index` on."""
+        """Switch to REPLICATE: appends are pipelined from `next_index` on."""
         self.pace = Pace.REPLICATE
         self.next = max(next_index, self.match + 1)
         self.probe_sent = False
@@ -155,7 +155,7 @@ class Progress:
         self.sent = last
 
     def acknowledged(self, match: Index) -> bool:
-        """Note that the follower has everything up to `match`; tell whether that is new."""
+        """Record that the follower acknowledged the log up to `match`; tell whether its match index rose."""
         inflight = self.inflight
         while inflight and inflight[0][0] <= match:
             self.inflight_bytes -= inflight.popleft()[1]

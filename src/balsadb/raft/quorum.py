@@ -1,7 +1,7 @@
-"""Quorum arithmetic: pure functions of halves and numbers.
+"""Quorum arithmetic, as pure functions.
 
-A configuration has one half, or two while it is joint (thesis 4.3); then a majority of *each* must agree.
-Learners are in no half. Everything else in the core asks these functions and never counts itself.
+A *half* is a set of voters. A configuration has one, or two during joint consensus (thesis 4.3): the old
+voters and the new ones. A quorum is a majority of *each* half. Learners are in no half.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from balsadb.raft.types import Configuration, NodeId
 
 Half: TypeAlias = tuple[NodeId, ...]
 Halves: TypeAlias = tuple[Half, ...]
-"""One half, or two while joint; each is a sorted tuple of voters."""
+"""The voter sets of a configuration, as sorted tuples: one set, or two during joint consensus."""
 
 
 def halves_of(configuration: Configuration) -> Halves:
-    """Return the groups of voters of which each must agree by majority."""
+    """Return the voter sets that each need a majority: one set, or two during joint consensus."""
     if configuration.outgoing:
         return (configuration.voters, configuration.outgoing)
     return (configuration.voters,)
@@ -26,13 +26,13 @@ def halves_of(configuration: Configuration) -> Halves:
 def agreed_number(halves: Halves, numbers: dict[NodeId, int]) -> int:
     """Return the highest number that a quorum has reached.
 
-    With match indexes this is the commit index that counting allows; with rounds it is the round that
-    confirms leadership. A voter without a number counts as 0.
+    If `numbers` are match indexes, this is the highest index stored on a quorum. If they are ReadIndex
+    rounds, it is the newest confirmed round. A voter missing from `numbers` counts as 0.
     """
     agreed = -1
     for half in halves:
         reached = sorted([numbers.get(voter, 0) for voter in half])
-        # The majority's smallest: at least half + 1 voters have reached it.
+        # The lower median is the highest number that a majority of these voters has reached.
         number = reached[(len(reached) - 1) // 2]
         if agreed < 0 or number < agreed:
             agreed = number
@@ -40,17 +40,17 @@ def agreed_number(halves: Halves, numbers: dict[NodeId, int]) -> int:
 
 
 def is_quorum(halves: Halves, agrees: Callable[[NodeId], bool]) -> bool:
-    """Tell whether a majority of each half agrees."""
+    """Tell whether `agrees` is true for a majority of each voter set in `halves`."""
     return all(sum(map(agrees, half)) * 2 > len(half) for half in halves)
 
 
 def is_quorum_of(halves: Halves, nodes: Iterable[NodeId]) -> bool:
-    """Tell whether `nodes` contains a majority of each half."""
+    """Tell whether `nodes` contains a majority of each voter set in `halves`."""
     present = frozenset(nodes)
     return is_quorum(halves, present.__contains__)
 
 
 def lower_median(values: Iterable[int]) -> int:
-    """Return the middle value, the lower one of two; 0 for no values."""
+    """Return the median, taking the lower middle value of an even count; 0 if `values` is empty."""
     ordered = sorted(values)
     return ordered[(len(ordered) - 1) // 2] if ordered else 0

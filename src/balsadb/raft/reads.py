@@ -2,7 +2,8 @@
 
 The leader fixes the read index when a read arrives, and confirms the read once it knows that it still led
 afterwards: a quorum has acknowledged a heartbeat *round* that began later. A round begins only when reads are
-waiting, as the next messages are built, so that all reads of a turn share it and it piggybacks on appends.
+waiting, and only when the next messages are built. So all reads of a turn share one round, which piggybacks
+on appends.
 
 A follower sends the leader a ReadIndex request, which counts as that follower's acknowledgement. With three
 nodes the leader can therefore answer at once.
@@ -20,7 +21,7 @@ from balsadb.raft.types import NO_NODE, NodeId, Round
 
 
 def waiting_contexts(core: Core) -> list[int]:
-    """Return the contexts of this node's own reads that are not confirmed."""
+    """Return the ids given to `read_index` for this node's reads that are not yet confirmed."""
     state = core.state
     if isinstance(state, Follower):
         sent = [context for _, contexts in state.reads_sent.values() for context in contexts]
@@ -48,8 +49,8 @@ def read_index(core: Core, context: int) -> bool:
 
 
 def _fixed_index(core: Core, leader: Leader) -> int:
-    # Rule R1: a new leader's commit index may lag what its predecessor acknowledged, but its own first entry
-    # comes after all of that.
+    # Rule R1: a new leader's commit index may be below writes that its predecessor acknowledged. The no-op
+    # that begins its term comes after all of them.
     return max(core.log.commit_index, leader.first_index)
 
 
@@ -67,10 +68,10 @@ def _arrive(core: Core, leader: Leader, read: PendingRead) -> bool:
 
 
 def handle_request(core: Core, message: ReadIndexRequest) -> None:
-    """Handle a follower's ReadIndex request. Above `reads_max` it is dropped, and the follower retries."""
+    """Handle a follower's ReadIndex request. If `reads_max` reads wait, drop it; the follower retries."""
     leader = core.state
     if not isinstance(leader, Leader):
-        return  # the follower will learn of the change and ask the next leader
+        return  # the follower will learn who leads and ask that node
     progress = leader.progress.get(message.source)
     if progress is None:
         return
@@ -81,14 +82,14 @@ def handle_request(core: Core, message: ReadIndexRequest) -> None:
 
 
 def begin_round(leader: Leader) -> None:
-    """Give all waiting reads a round that no message made so far carries (rule R2)."""
+    """Start a new ReadIndex round for the waiting reads, so no earlier message can confirm them (rule R2)."""
     leader.round += 1
     leader.reads_pending.append((leader.round, leader.reads_unsent))
     leader.reads_unsent = []
 
 
 def acknowledge_round(core: Core, leader: Leader, source: NodeId, number: Round) -> None:
-    """Take a member's acknowledgement of a round and answer the reads that it confirms."""
+    """Record a member's acknowledgement of a ReadIndex round, and answer the reads that this confirms."""
     if number > leader.rounds.get(source, 0):
         leader.rounds[source] = number
         if leader.reads_pending:
@@ -99,7 +100,7 @@ def acknowledge_round(core: Core, leader: Leader, source: NodeId, number: Round)
 
 
 def confirm_reads(core: Core, leader: Leader) -> None:
-    """Answer all reads that the configuration in force confirms now (rule R2)."""
+    """Answer the reads whose round a quorum of the current configuration has acknowledged (rule R2)."""
     pending = leader.reads_pending
     agreed = agreed_number(core.halves, leader.rounds)
     if agreed >= leader.race_round:
@@ -109,7 +110,7 @@ def confirm_reads(core: Core, leader: Leader) -> None:
             leader.reads_count -= 1
             _answer(core, leader, read)
     for number, reads in pending:
-        # A follower's read needs one acknowledgement less: its request was its own.
+        # A follower's read needs one acknowledgement fewer: the request counts as that follower's.
         askers = {read.source for read in reads} - {core.id}
         sure = {asker for asker in askers if _confirmed_with(core, leader, number, asker)}
         if sure:
@@ -142,14 +143,15 @@ def _answer(core: Core, leader: Leader, read: PendingRead) -> None:
     if read.index <= core.log.commit_index:
         leader.notify.add(read.source)
     else:
-        leader.origins.appendleft((read.index, read.source))  # the no-op is the first entry of the term
+        # An uncommitted read index is the term's no-op, so it goes first.
+        leader.origins.appendleft((read.index, read.source))
 
 
 # ---------------------------------------------------------------------- follower
 
 
 def flush_requests(core: Core, follower: Follower) -> None:
-    """Ask the leader for one read index for all reads that wait."""
+    """Send the leader one ReadIndex request for all local reads that have none in flight."""
     core.read_counter += 1
     follower.reads_sent[core.read_counter] = (core.now, follower.reads_unsent)
     follower.reads_unsent = []
@@ -169,7 +171,7 @@ def handle_response(core: Core, message: ReadIndexResponse) -> None:
 
 
 def retry_requests(core: Core, follower: Follower) -> None:
-    """Abandon overdue ReadIndex requests. Their reads join the next one, with a new counter (rule R3)."""
+    """Abandon overdue ReadIndex requests. Their reads join the next request, with a new counter (rule R3)."""
     overdue = core.now - core.options.read_retry_ticks
     lost = [counter for counter, (sent, _) in follower.reads_sent.items() if sent <= overdue]
     for counter in lost:

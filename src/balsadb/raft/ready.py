@@ -4,13 +4,14 @@ The driver takes a `Ready` and does, in any order it likes:
 
 * `write`: hand it to the WAL; when it is on disk (synced), call `Node.persisted(write.number)`.
   Only one write is out at a time; a driver asks for no new one while one is in flight.
-* `messages`: send them at once. **Messages that depend on durable state are not here** until it is durable:
-  the core holds them back until `persisted`, so no driver can send a vote or an acknowledgement early.
+* `messages`: send them at once. **Messages that depend on the term, vote or log appear here only once that
+  state is durable:** the core holds them back until `persisted`, so no driver can send a vote or an
+  acknowledgement early.
 * `committed`: apply these entries in order, then call `Node.applied(index)`. They are committed by a
-  majority; the local disk may still be working on them.
+  majority; they may not be durable on this node yet.
 * `reads`: each read may be served as soon as the applied index has reached its index.
-* `dropped_reads`: contexts of reads that will never be confirmed, because leadership was lost or the leader
-  or term changed; ask again under a new context (rule R3).
+* `dropped_reads`: the ids (`context`) of reads that will never be confirmed, because leadership was lost or
+  the leader or term changed; ask again under a new context (rule R3).
 * `fetches`: read these entries back from the WAL and hand them to `Node.fetched` (rule B2).
 * `answers`: the leader's responses to the membership change requests made on this node.
 * `snapshots`: send these followers a snapshot of a durable checkpoint, then call `Node.snapshot_ended`.
@@ -35,43 +36,44 @@ class LogStart(msgspec.Struct, frozen=True):
 
 
 class WriteBatch(msgspec.Struct, frozen=True):
-    """One durable step: entries first, then the hard state (rule W2)."""
+    """One WAL write: entries first, then the hard state (rule W2)."""
 
     number: int
-    """1, 2, 3, ... within one process; `persisted` names it (rule W1)."""
+    """Sequence number of the write in this process, from 1. It is passed to `Node.persisted` (rule W1)."""
     entries: tuple[Entry, ...]
-    """Consecutive. The first one may be at or below the last index written: then it replaces the suffix."""
+    """Consecutive entries. If the first one's index was already written, they replace the log from there."""
     hard_state: HardState | None
     """Written after the entries; None when unchanged since the last write."""
     start: LogStart | None = None
-    """A new start of the log; such a write has no entries."""
+    """A new log start, after compaction or a snapshot install. A write that has one has no entries."""
 
 
 class ReadState(msgspec.Struct, frozen=True, gc=False):
     """A read for which leadership has been confirmed."""
 
     context: int
-    """What `Node.read_index` was given."""
+    """The read's id, as passed to `Node.read_index`."""
     index: Index
     """The read index: serve the read once at least this entry is applied."""
     clock_ms: Millis
-    """Log time at confirmation, as the leader counts it."""
+    """The leader's log time when it confirmed the read."""
     term: Term
-    """Term of the confirming leader. In a later term the entry at `index` may be lost, so ask again."""
+    """Term of the confirming leader. Once the term has changed, the entry at `index` may have been
+    overwritten, so the read needs a new read index."""
 
 
 class Fetch(msgspec.Struct, frozen=True):
-    """A request to read entries that are no longer cached back from the WAL."""
+    """A request to read log entries from the WAL, because they are no longer cached."""
 
     reader: NodeId
-    """The follower for which they are wanted; the node's own id when they are to be applied."""
+    """The follower that needs the entries; this node's own id if they are to be applied here."""
     first: Index
     last: Index
-    """Inclusive; the driver may return fewer, at least one."""
+    """Last index to read, inclusive. The driver may stop earlier, but returns at least one entry."""
 
 
 class Ready(msgspec.Struct, frozen=True):
-    """Everything there is to do now."""
+    """The work that the driver must do now: what to write, send, apply and read."""
 
     write: WriteBatch | None
     messages: tuple[Message, ...]

@@ -1,8 +1,8 @@
 """The leader's side of log replication (Raft paper, 5.3 and 5.4).
 
-Events send nothing directly. `flush` sends once per `ready`, so that all proposals and reads of a turn share
-one append per follower. Followers are served independently: a slow one fills its own window and does not
-delay the others.
+Proposals and acknowledgements trigger no append directly. `flush` sends once per `ready`, so that all
+proposals and reads of a turn share one append per follower. Followers are served independently: a slow one
+fills its own window and does not delay the others.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, 
 
 
 def stamp_now(core: Core, leader: Leader) -> Millis:
-    """Return the log time of an entry that is appended now; it never goes back along the log (rule S6)."""
+    """Return the log time for a new entry, which is never below that of the previous entry (rule S6)."""
     return max(core.log.last_time_ms, leader.clock.now_ms(core.steady_ms))
 
 
@@ -78,7 +78,7 @@ def propose_membership(core: Core, leader: Leader, payload: bytes) -> Index | No
 
 
 def handle_propose(core: Core, message: Propose) -> None:
-    """Append what a follower proposes, if this node leads exactly the term it is addressed to (rule P1)."""
+    """Append a follower's forwarded payloads, if this node leads the message's term (rule P1)."""
     leader = core.state
     if not isinstance(leader, Leader):
         core.outbox.append(ProposeRejected(core.id, message.source, core.term, False))
@@ -109,7 +109,7 @@ def tick(core: Core, leader: Leader) -> None:
         return voter == core.id or (voter in progress and progress[voter].heard > recent)
 
     if not is_quorum(core.halves, live):
-        # Another node may lead by now, so this one must not acknowledge anything.
+        # Another node may be leader by now, so step down.
         become_follower(core, core.term, NO_NODE)
         return
     leader.clock.steer(_true_offset(core, leader), core.steady_ms)
@@ -122,8 +122,8 @@ def tick(core: Core, leader: Leader) -> None:
 def begin_clock(core: Core, leader: Leader) -> None:
     """Resume log time from the previous leader, before the first entry of a term (rule S6).
 
-    If neither this node nor its voters have heard log time since they started, as after a full outage, the
-    wall clocks sent with the votes tell how much time has passed.
+    After an outage of all nodes, neither this node nor its voters know the current log time. It is then
+    derived from the wall clocks that were sent with the votes.
     """
     true_offset = _true_offset(core, leader)
     offset = core.heard_time.offset
@@ -155,7 +155,7 @@ def _send_heartbeat(
 
 
 def flush(core: Core, leader: Leader) -> None:
-    """Send everything that may be sent now: appends, rounds that reads wait for, commits for origins."""
+    """Send the pending appends, the heartbeats that reads wait for, and the `CommitAdvance` messages."""
     to_spared, leader.to_spared, leader.dirty = leader.to_spared, False, False
     if leader.reads_unsent:
         reads.begin_round(leader)
@@ -170,7 +170,7 @@ def flush(core: Core, leader: Leader) -> None:
         if peer.next <= last or (peer.pace is Pace.PROBE and not peer.probe_sent):
             _send_appends(core, leader, peer, shared)
         if peer.round_sent < round_ and peer.votes and leader.reads_pending:
-            # rule R4: a round never waits for the append window.
+            # Rule R4: no append carried the ReadIndex round, as when the window is full, so a heartbeat does.
             _send_heartbeat(core, leader, peer)
         if peer.commit_sent < commit and (peer.waits or peer.id in leader.notify):
             core.outbox.append(CommitAdvance(core.id, peer.id, core.term, commit))
@@ -186,7 +186,8 @@ def _send_appends(
     if peer.pace is Pace.SNAPSHOT:
         return
     if peer.next <= log.base_index:
-        # Compacted. Probe at the start of the log: only a rejection shows that a snapshot is needed.
+        # The follower's next entry is compacted. Probe at the log's start first; a snapshot is needed only if
+        # the follower rejects that probe.
         peer.become_probe(log.first_index)
     while peer.window_open(options) if peer.pace is Pace.REPLICATE else not peer.probe_sent:
         first = peer.next
@@ -235,7 +236,7 @@ def _from_disk(core: Core, peer: Progress, first: Index) -> tuple[tuple[bytes, .
 
 
 def fetched(core: Core, leader: Leader, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
-    """Take entries for a follower. Entries that were truncated or replaced in the meantime are dropped."""
+    """Accept entries read from the WAL for a follower. Drop them if the log no longer has them all."""
     peer = leader.progress.get(fetch.reader)
     if peer is None or peer.fetching != fetch:
         return
@@ -249,7 +250,7 @@ def fetched(core: Core, leader: Leader, fetch: Fetch, entries: tuple[Entry, ...]
 
 
 def handle_append_response(core: Core, message: AppendResponse) -> None:
-    """Take what a follower has verified and made durable, or where its log disagrees."""
+    """Handle a follower's acknowledgement or rejection of an append."""
     leader = core.state
     if not isinstance(leader, Leader):
         return
@@ -279,14 +280,15 @@ def _note_match(core: Core, leader: Leader, peer: Progress, match: Index) -> Non
 
 
 def _handle_rejection(core: Core, leader: Leader, peer: Progress, message: AppendResponse) -> None:
-    """Back up to where the logs may agree, by whole terms (Raft paper, end of 5.3)."""
+    """Move the follower's next index back to where the logs may match, by whole terms (Raft paper, 5.3)."""
     refused = message.prev_index
     if refused <= peer.match:
-        # A stale rejection: the logs are by now known to agree there. Or the follower lost entries that it
-        # had acknowledged; then no probe helps, and it finds out from the next heartbeat.
+        # Usually a stale rejection, since the logs are now known to match at that index. Otherwise the
+        # follower has lost entries that it acknowledged. No probe can fix that, and the follower detects the
+        # loss from the next heartbeat.
         return
     if peer.pace is Pace.SNAPSHOT or (peer.pace is Pace.PROBE and refused != peer.next - 1):
-        return  # answers an earlier probe
+        return  # the rejection is for an earlier probe, so it is stale
     if refused == core.log.base_index:
         # The follower needs compacted entries, so it must get a snapshot (Raft paper, 7).
         peer.become_snapshot()
@@ -298,23 +300,26 @@ def _handle_rejection(core: Core, leader: Leader, peer: Progress, message: Appen
 
 
 def handle_state_request(core: Core, message: StateRequest) -> None:
-    """Request a snapshot for a follower that lost its state. Its log is intact, so appends continue."""
+    """Have a snapshot sent to a follower that lost its state. Its log is intact, so appends continue."""
     if isinstance(core.state, Leader) and message.source in core.state.progress:
         core.snapshots.append((message.source, message.index))
 
 
 def snapshot_ended(core: Core, leader: Leader, peer_id: NodeId, index: Index) -> None:
-    """Resume replication to a follower that was sent the snapshot at `index`; 0 if the transfer failed."""
+    """Resume replication to a follower after a snapshot transfer.
+
+    `index` is the snapshot's index, or 0 if the transfer failed.
+    """
     peer = leader.progress.get(peer_id)
     if peer is None or peer.pace is not Pace.SNAPSHOT:
         return
-    # A leader that was deposed without knowing it may be told an index beyond the end of its log.
+    # `index` may be beyond the end of this log, if this leader was deposed and does not know it yet.
     peer.become_probe(max(min(index, core.log.last_index), core.log.base_index) + 1)
     leader.dirty = True
 
 
 def handle_round_ack(core: Core, message: RoundAck) -> None:
-    """Handle a round acknowledgement, and detect lost messages from the indexes that it repeats."""
+    """Handle a `RoundAck`: confirm reads, and detect lost appends or acknowledgements from its indexes."""
     leader = core.state
     if not isinstance(leader, Leader):
         return
@@ -332,7 +337,7 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
     if message.match > peer.match:
         _note_match(core, leader, peer, message.match)
         if core.state is not leader:
-            return  # it stepped down on committing a configuration without itself
+            return  # this node stepped down, having committed its own removal
     if message.sent:
         _notice_loss(leader, peer, message.verified, message.sent)
     if message.round:
@@ -340,7 +345,7 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
 
 
 def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -> None:
-    """Compare what was sent before a heartbeat with what the follower had when it got it.
+    """Detect lost appends: compare the last index `sent` before a heartbeat with the follower's `verified`.
 
     Reordering can look like a loss. Some entries are then sent twice, which is harmless.
     """
@@ -350,13 +355,13 @@ def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -
         if not peer.probe_sent:
             return
         if verified >= peer.next - 1:
-            peer.become_replicate(verified + 1)  # the probe matched; only its fsync is outstanding
+            peer.become_replicate(verified + 1)  # the probe matched, but is not yet durable
         elif sent == peer.sent:
             peer.become_probe(peer.next)  # the probe or its rejection was lost
         leader.dirty = True
     elif verified < sent <= peer.sent:
-        # Either entries were lost, or the follower restarted and forgot that they are verified, so that it
-        # can't advance its commit index. A probe after `verified` settles both.
+        # Either appends were lost, or the follower restarted and forgot how far its log matches, so that it
+        # can't advance its commit index. A probe after `verified` fixes both cases.
         peer.become_probe(verified + 1)
         leader.dirty = True
 
@@ -375,13 +380,14 @@ def maybe_commit(core: Core, leader: Leader) -> None:
     if agreed >= leader.race_index:
         thrifty.end_race(core, leader)
     if core.configurations.gone != gone:
-        # rule M1: removed nodes are told at once, because no message goes to them any more.
+        # Rule M1: tell the removed nodes now, because they will get no more appends or heartbeats.
         for node in sorted(set(core.configurations.gone) - {*gone, core.id}):
             core.outbox.append(Removed(core.id, node, core.term))
     leader.release(min(agreed, log.durable_index, log.applied_index))
     origins = leader.origins
     while origins and origins[0][0] <= agreed:
-        # rule P7: the origin answers its clients from its own apply, so it must not wait for a heartbeat.
+        # Rule P7: an origin replies to its clients when it applies the entry, so it must learn of the commit
+        # now, not with the next heartbeat.
         leader.notify.add(origins.popleft()[1])
         leader.dirty = True
     for peer in leader.peers:
@@ -399,7 +405,7 @@ def _step_down_removed(core: Core, leader: Leader) -> None:
 
 
 def durable_moved(core: Core, leader: Leader) -> None:
-    """Count the leader itself up to what is on its own disk, and not further."""
+    """Raise the leader's own match index to its durable index, and commit what that allows."""
     durable = core.log.durable_index
     if durable > leader.matches[core.id]:
         leader.matches[core.id] = durable
@@ -408,9 +414,9 @@ def durable_moved(core: Core, leader: Leader) -> None:
 
 
 def peer_changed(leader: Leader, peer_id: NodeId) -> None:
-    """Probe a follower whose connection broke or came back: what was in flight may be lost."""
+    """Probe a follower whose connection closed or opened, since appends in flight may be lost."""
     peer = leader.progress.get(peer_id)
-    # A snapshot has a connection of its own, whose end `snapshot_ended` reports.
+    # A snapshot transfer uses a separate connection, and `snapshot_ended` reports its end.
     if peer is not None and peer.pace is not Pace.SNAPSHOT:
         peer.become_probe(peer.match + 1)
         leader.dirty = True

@@ -3,8 +3,8 @@
     follower -> pre-candidate -> candidate -> leader
         ^____________|______________|__________|
 
-Leaving a role drops its object: no stale vote, progress or read can outlive it. `transitions.py` holds the
-only ways from one to another.
+Leaving a role discards its object, so no stale vote, progress or read outlives the role. All role changes are
+in `transitions.py`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Role(Enum):
 
 
 class Follower:
-    """Takes entries from a leader, if it knows one."""
+    """The state of a follower, which receives entries from the leader if it knows one."""
 
     __slots__ = (
         "ack_due",
@@ -49,17 +49,17 @@ class Follower:
     role = Role.FOLLOWER
 
     def __init__(self, leader: NodeId, verified: Index, deadline: int, hurry_until: int) -> None:
-        """Start following. `verified` is the commit index: the committed prefix equals every leader's."""
+        """Start following. Pass the commit index as `verified`: committed entries match any leader's log."""
         self.leader = leader
         """The leader of the term; `NO_NODE` when unknown."""
         self.elapsed = 0
         """Ticks since the leader was heard, or since a vote was granted."""
         self.deadline = deadline
-        """Campaign when `elapsed` reaches it."""
+        """Election timeout in ticks: the node campaigns when `elapsed` reaches it."""
         self.hurry_until = hurry_until
-        """Until this tick a refused pre-vote is repeated after a short delay (rule M3); 0 for never."""
+        """Tick until which a rejected pre-vote is retried after a short delay (rule M3); 0 if it is not."""
         self.verified: Index = verified
-        """The log equals the leader's up to here; in memory, perhaps not yet on disk."""
+        """The log is known to match the leader's up to this index, but may not be durable that far."""
         self.leader_commit: Index = 0
         """Highest commit index received from this term's leader."""
         self.matches: dict[NodeId, Index] = {}
@@ -69,21 +69,21 @@ class Follower:
         self.ack_due = False
         """True if an `AppendResponse` must be sent."""
         self.round_seen: Round = 0
-        """Newest round received from this leader."""
+        """Newest ReadIndex round received from this leader."""
         self.round_acked: Round = 0
-        """Newest round acknowledged."""
+        """Newest ReadIndex round acknowledged to this leader."""
         self.round_due = False
         """True if a `RoundAck` must be sent."""
         self.round_echo: Index = 0
-        """`Heartbeat.sent` to be echoed."""
+        """The value of `Heartbeat.sent` that the next `RoundAck` echoes."""
         self.reads_unsent: list[int] = []
-        """Contexts that join the next `ReadIndexRequest`."""
+        """Ids of the local reads that the next `ReadIndexRequest` will cover."""
         self.reads_sent: dict[int, tuple[int, list[int]]] = {}
-        """ReadIndex requests in flight by counter, as (tick when sent, contexts)."""
+        """ReadIndex requests in flight: request counter -> (tick when sent, ids of the reads)."""
 
 
 class PreCandidate:
-    """Asks whether it would be elected, without changing any term (thesis 9.6)."""
+    """The state of a node that asks for pre-votes, which change no node's term (thesis 9.6)."""
 
     __slots__ = ("deadline", "elapsed", "hurry_until", "votes")
     role = Role.PRE_CANDIDATE
@@ -93,14 +93,14 @@ class PreCandidate:
         """Begin without votes."""
         self.elapsed = 0
         self.deadline = deadline
-        """Ask again when `elapsed` reaches it."""
+        """Timeout in ticks: the pre-vote is repeated when `elapsed` reaches it."""
         self.hurry_until = hurry_until
         self.votes: dict[NodeId, bool] = {}
-        """The responses so far: True if granted."""
+        """The pre-vote responses so far, by voter: True if granted."""
 
 
 class Candidate:
-    """Asks for votes in its own term (Raft paper, 5.2)."""
+    """The state of a candidate, which has raised its term and asks for votes (Raft paper, 5.2)."""
 
     __slots__ = ("deadline", "elapsed", "hurry_until", "offsets", "votes")
     role = Role.CANDIDATE
@@ -110,12 +110,13 @@ class Candidate:
         """Start without votes. The candidate's own vote counts once it is durable."""
         self.elapsed = 0
         self.deadline = deadline
-        """Give up and pre-vote again when `elapsed` reaches it."""
+        """Election timeout in ticks: the node starts a new pre-vote when `elapsed` reaches it."""
         self.hurry_until = hurry_until
         self.votes: dict[NodeId, bool] = {}
-        """The responses so far: True if granted."""
+        """The vote responses so far, by voter: True if granted."""
         self.offsets: dict[NodeId, int] = {}
-        """Clock offsets that came with the votes (rule S6)."""
+        """For each voter that granted its vote, its wall clock minus this node's monotonic clock (rule
+        S6)."""
 
 
 class PendingRead:
@@ -126,16 +127,16 @@ class PendingRead:
     def __init__(self, source: NodeId, boot: int, counter: int, index: Index) -> None:
         """Identify the read by (source, boot, counter)."""
         self.source = source
-        """The node that asked. Its request counts as its acknowledgement for this read (rule R4)."""
+        """The requesting node. The request counts as that node's confirmation of the leader (rule R4)."""
         self.boot = boot
         self.counter = counter
-        """The request's counter or, for the leader's own reads, the context."""
+        """The counter of a follower's `ReadIndexRequest`; for the leader's own read, its `context` id."""
         self.index = index
         """The read index, fixed at arrival (rule R1)."""
 
 
 class Leader:
-    """Replicates its log and confirms reads."""
+    """The state of a leader, which replicates its log and confirms reads."""
 
     __slots__ = (
         "_id",
@@ -172,19 +173,22 @@ class Leader:
         self._id = node
         self.leader = node
         self.first_index = first_index
-        """Index of the no-op: no read is served below it (rule R1)."""
+        """Index of the no-op that begins this term. No read index is below it (rule R1)."""
         self.elapsed = 0
         """Ticks since the last heartbeat."""
         self.dirty = True
         """True if there may be messages to send."""
         self.to_spared = False
-        """True if the next flush also sends to the spared followers (`thrifty.py`)."""
+        """True if the next `flush` also sends to the followers that are served once per tick
+        (`thrifty.py`)."""
         self.race_index: Index = NUMBER_MAX
         self.race_round: Round = NUMBER_MAX
-        """First entry and round sent to all followers to find the fast ones; `NUMBER_MAX` outside a race."""
+        """The first index and ReadIndex round that go to all followers, to find the fastest quorum
+        (`thrifty.py`). `NUMBER_MAX` while no such measurement runs."""
         self.late_index: Index = 0
         self.late_round: Round = 0
-        """Last index and round at the previous tick. If they still lack a quorum, a new race begins."""
+        """The last index and ReadIndex round as of the previous tick. If either still lacks a quorum, the
+        leader sends to all followers again (`thrifty.py`)."""
         self.progress: dict[NodeId, Progress] = {}
         """The replication progress of every other member."""
         self.peers: list[Progress] = []
@@ -192,17 +196,18 @@ class Leader:
         self.matches: dict[NodeId, Index] = {node: 0}
         """Match index of every member; this node's is its durable index."""
         self.rounds: dict[NodeId, Round] = {node: NUMBER_MAX}
-        """Newest round acknowledged by each member. The leader itself counts for every round."""
+        """Newest ReadIndex round acknowledged by each member. The leader counts as acknowledging all."""
         self.round: Round = 0
-        """Newest round in any message of this term (rule R2)."""
+        """Newest ReadIndex round begun in this term (rule R2)."""
         self.reads_unsent: list[PendingRead] = []
-        """Reads that wait for the next round to begin."""
+        """Reads that wait for the next ReadIndex round to begin."""
         self.reads_pending: deque[tuple[Round, list[PendingRead]]] = deque()
-        """Reads by the round that confirms them, in order."""
+        """Reads that wait for a quorum to acknowledge their round, as (round, reads), oldest first."""
         self.reads_count = 0
         """Total number of reads in `reads_unsent` and `reads_pending`."""
         self.origins: deque[tuple[Index, NodeId]] = deque(maxlen=origins_max)
-        """(index, node that proposed it), uncommitted, for rule P7. Ascending."""
+        """(index, follower) pairs, ascending. Each follower is told at once when its index commits, because
+        it proposed that entry or a read waits for it (rule P7)."""
         self.notify: set[NodeId] = set()
         """Nodes that must hear of the commit index at once."""
         self.outstanding: deque[tuple[Index, int]] = deque()
@@ -217,7 +222,7 @@ class Leader:
         self.clock = LogClock(0, 0, 0)
 
     def adopt(self, configuration: Configuration, next_index: Index, now: int) -> None:
-        """Track exactly the members of `configuration`; newcomers are probed at `next_index`."""
+        """Track progress for exactly the members of `configuration`; probe new ones at `next_index`."""
         members = [node for node in configuration.everyone() if node != self._id]
         progress: dict[NodeId, Progress] = {}
         for node in members:
@@ -232,7 +237,7 @@ class Leader:
         self.dirty = True
 
     def release(self, floor: Index) -> None:
-        """Forget proposals that are committed, durable and applied (rule B1)."""
+        """Stop counting the proposals up to index `floor` toward `uncommitted_bytes_max` (rule B1)."""
         outstanding = self.outstanding
         while outstanding and outstanding[0][0] <= floor:
             self.outstanding_bytes -= outstanding.popleft()[1]

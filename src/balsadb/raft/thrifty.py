@@ -2,18 +2,18 @@
 
 An entry commits when a majority has it on disk, and a read is served when a majority has confirmed the
 leader. With three nodes, the leader and one follower suffice, and a message, a turn and an fsync per entry on
-the other follower would gain nothing. So that one is *spared*: it gets its missing entries once per tick, in
-one message (Moraru, Andersen and Kaminsky 2013). The leader alternates between two phases:
+the other follower would gain nothing. So the other follower is *spared*: it gets its missing entries once per
+tick, in one message (Moraru, Andersen and Kaminsky 2013). The leader alternates between two phases:
 
 * *Race*: it sends to all followers. Those that lack an entry on disk when a quorum has it become spared.
-* *Thrifty*: until the next race, which starts with each heartbeat, when a quorum is late by a tick, or when a
-  spared follower was needed after all.
+* *Thrifty*: it sends at once only to followers that are not spared. A new race starts with each heartbeat,
+  when a quorum is late by a tick, or when a spared follower's acknowledgement completed a quorum.
 
-Reads don't decide a race, since the follower that answers first may have the slowest disk. Once some reads
-are confirmed, further ones ask the same followers as before the race, or the first to answer if all were
-needed for the last entry. The next entry goes to all followers regardless.
+Only entries show which followers are slow, since the first follower to confirm a read may have the slowest
+disk. If reads are confirmed during a race, the followers that lost the previous race are spared again; if
+none lost it, those that confirm last are. The next entry still goes to all followers.
 
-A follower that dies or slows down thus delays commits by two ticks, and another one replaces it. Safety is
+A follower that dies or slows down thus delays commits by two ticks, until a spared one replaces it. Safety is
 unaffected: a commit still needs a majority. A follower is not spared while its own clients wait for it, while
 it is being probed, or during a leadership transfer.
 """
@@ -29,12 +29,12 @@ from balsadb.raft.roles import Leader
 from balsadb.raft.types import NO_NODE, NUMBER_MAX, NodeId
 
 NEEDED_TICKS: Final = 10
-"""A follower is not spared for this many ticks after it proposed or read, because its clients wait for it to
-apply."""
+"""For this many ticks after a follower forwards a proposal or a read, it is sent entries without delay,
+because its clients wait for it to apply them."""
 
 
 def tick(core: Core, leader: Leader) -> None:
-    """Send spared followers their missing entries, and start a race if the others are late."""
+    """Flush the delayed (spared) followers; stop delaying them if a commit or read is a tick overdue."""
     pending = leader.reads_pending
     if core.log.commit_index < leader.late_index or (pending and pending[0][0] <= leader.late_round):
         begin_race(core, leader)
@@ -51,7 +51,7 @@ def begin_race(core: Core, leader: Leader) -> None:
 
 
 def end_race(core: Core, leader: Leader) -> None:
-    """Spare the followers that don't have the committed entries on disk."""
+    """Mark the followers that lack committed entries on disk as slow, and send to them once per tick."""
     leader.race_index = NUMBER_MAX
     for peer in leader.peers:
         peer.slow = peer.match < core.log.commit_index
@@ -59,9 +59,10 @@ def end_race(core: Core, leader: Leader) -> None:
 
 
 def end_race_of_reads(core: Core, leader: Leader) -> None:
-    """Spare the slow followers again once all others have confirmed a read.
+    """Go back to serving slow followers only once per tick, when all other voters have confirmed a read.
 
-    If none was slow and no client writes, the followers that confirm later are spared until the next race.
+    If no follower is marked slow and no write is in flight, do this to the followers that have not confirmed
+    the read yet.
     """
     slow = [peer for peer in leader.peers if peer.slow]
     late = [peer for peer in leader.peers if leader.rounds.get(peer.id, 0) < leader.race_round]
@@ -82,10 +83,10 @@ def _spare(core: Core, leader: Leader, peers: Sequence[Progress]) -> None:
 
 
 def note_need(core: Core, leader: Leader, follower: NodeId) -> None:
-    """Note that clients of a follower wait until it has applied something."""
+    """Note that a follower's clients wait for it to apply entries, so that its appends are not delayed."""
     peer = leader.progress.get(follower)
     if peer is None:
-        return  # about to join, or to leave
+        return  # the sender is not a member yet, or no longer one
     peer.needed = core.now
     if peer.spared:
         peer.spared = False

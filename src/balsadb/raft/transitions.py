@@ -1,4 +1,4 @@
-"""The only ways from one role to another (Raft paper, Figure 4, with the pre-candidate of thesis 9.6)."""
+"""All changes of a node's role (Raft paper, Figure 4, with the pre-candidate of thesis 9.6)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ LEGAL: Mapping[Role, frozenset[Role]] = {
     Role.CANDIDATE: frozenset({Role.FOLLOWER, Role.PRE_CANDIDATE, Role.LEADER}),
     Role.LEADER: frozenset({Role.FOLLOWER}),
 }
-"""From each role, the roles that one step may lead to."""
+"""For each role, the roles that a node may change to directly."""
 
 
 def _leave(core: Core, role: Role) -> None:
-    """Check a transition and drop what must not outlive the old role."""
+    """Check that the change to `role` is legal, and drop the old role's unconfirmed reads."""
     old = core.state.role
     if role not in LEGAL[old]:
         raise InvariantError(f"a {old.value} can't become a {role.value} (term {core.term})")
@@ -51,14 +51,14 @@ def become_follower(core: Core, term: Term, leader: NodeId, hurry_until: int = 0
 def become_pre_candidate(core: Core, hurry_until: int) -> PreCandidate:
     """Prepare to ask for pre-votes; the term stays."""
     _leave(core, Role.PRE_CANDIDATE)
-    # A pre-vote changes no term, so a lost one may be repeated sooner than an election.
+    # A pre-vote changes no term, so it can be retried after a shorter timeout than an election.
     half = core.options.election_ticks // 2
     core.state = PreCandidate(half + core.random.randint(1, max(half, 1)), hurry_until)
     return core.state
 
 
 def become_candidate(core: Core, hurry_until: int) -> Candidate:
-    """Begin an election in the next term with a vote for itself."""
+    """Begin an election: increment the term and vote for this node."""
     _leave(core, Role.CANDIDATE)
     _enter_term(core, core.term + 1)
     core.vote = core.id
@@ -83,7 +83,7 @@ def become_leader(core: Core) -> Leader:
         for node, offset in candidate.offsets.items():
             if node in leader.progress:
                 leader.progress[node].clock_offset = offset
-    # Rule B1: the uncommitted entries of earlier leaders count toward the limit.
+    # Rule B1: the uncommitted entries of earlier leaders count toward `uncommitted_bytes_max`.
     for entry in log.entries[max(log.commit_index + 1 - log.cache_first, 0) :]:
         leader.outstanding.append((entry.index, len(entry.encoded)))
         leader.outstanding_bytes += len(entry.encoded)

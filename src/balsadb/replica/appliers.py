@@ -3,13 +3,14 @@
 A node answers clients as soon as it has applied an entry, without waiting for other nodes. So a command may
 be skipped only if no process can have applied it, including unreachable and dead ones. The log tracks this:
 the leader *admits* each process with an entry, and only an admitted process applies entries that could still
-be skipped. An admission ends in one of two ways:
+be skipped. `floor` is the index up to which a process that is no longer admitted may have applied entries. An
+admission ends in one of two ways:
 
 * The process gives it up and reports the last entry it applied. `floor` rises to that entry.
 * The process goes silent or restarts. It may have applied the whole log, so `floor` rises to the log's end.
 
-While no process is admitted, an entry above `floor` has not been applied anywhere. If it has failed on a
-majority, the leader appends a *verdict* to skip the command, and admits the processes again.
+While no process is admitted, an entry above `floor` has not been applied anywhere. If that entry has raised
+on a majority, the leader appends a *verdict* to skip the command, and admits the processes again.
 """
 
 from __future__ import annotations
@@ -28,28 +29,34 @@ from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Entry, Index, NodeId
 
 VERDICTS_MAX: Final = 8
-"""Commands of one entry that are skipped individually, at one rollback each. The next verdict skips all."""
+"""Number of verdicts on one entry that each skip a single command, at the cost of a rollback. The next
+verdict skips all of the entry's commands."""
 
 
 class Admission(msgspec.Struct, frozen=True, array_like=True):
-    """A process that may apply entries."""
+    """A process, named by node id and boot, that the log permits to apply entries."""
 
     node: NodeId
     boot: int
     index: Index
-    """Index of the entry that admitted the process."""
+    """Index of the `Appliers` entry that permitted the process to apply entries."""
 
 
 class Appliers(msgspec.Struct, frozen=True, array_like=True):
-    """The admitted processes, as the payload of a NOOP entry. The latest committed one is in force."""
+    """The processes that may apply entries, and possibly a verdict; the payload of a NOOP entry.
+
+    The latest committed `Appliers` entry is in force.
+    """
 
     floor: Index
-    """A process that is no longer admitted may have applied the entries up to here."""
+    """Entries up to this index may have been applied by a process that is no longer in `admitted`, so no
+    verdict may skip them unless an operator forces it."""
     admitted: tuple[Admission, ...] = ()
     skipped: Index = 0
-    """Index of the entry that this verdict applies to; 0 if there is no verdict."""
+    """Index of the entry whose commands this verdict skips; 0 if there is no verdict."""
     positions: tuple[int, ...] = ()
-    """Positions to skip in entry `skipped` (`kv.state.faults`), in addition to those of earlier verdicts."""
+    """Positions of the commands to skip in entry `skipped`, in addition to those of earlier verdicts.
+    `kv.state.faults` defines pseudo positions for active expiry and for all commands."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Appliers)
@@ -69,7 +76,7 @@ def decode_appliers(payload: bytes) -> Appliers:
 
 
 def verdicts_in(entries: Iterable[Entry]) -> dict[Index, tuple[int, ...]]:
-    """Collect the verdicts in `entries`, as a map from entry index to the positions to skip."""
+    """Collect the verdicts in `entries`, as a map from entry index to the command positions to skip."""
     skips: dict[Index, tuple[int, ...]] = {}
     for entry in entries:
         found = decode_appliers(payload_of(entry))
@@ -79,7 +86,7 @@ def verdicts_in(entries: Iterable[Entry]) -> dict[Index, tuple[int, ...]]:
 
 
 def majority_failed(reports: Mapping[NodeId, ApplyReport], halves: Halves) -> Index:
-    """Return the index of the entry that has failed on a majority of the voters, or 0."""
+    """Return the index of the entry that has raised on a majority of the voters; 0 if there is none."""
     for index in sorted({report.failed for report in reports.values()} - {0}):
         if is_quorum_of(halves, [node for node, report in reports.items() if report.failed == index]):
             return index
@@ -94,14 +101,15 @@ def revise(
     failed: Index,
     may_force: bool,
 ) -> Appliers:
-    """Return the appliers that a leader would append at `index`.
+    """Return the `Appliers` that a leader should append at `index`, given the nodes' reports.
 
-    `reports` holds the reports received from nodes that are not `silent`. `failed` is the entry for which a
-    majority awaits another verdict, or 0. `may_force` means that an operator wants it skipped even though a
-    dead process may have applied it.
+    `silent` lists the nodes that have not reported lately, and `reports` has the latest report of each other
+    node. `failed` is the index of the entry for which a majority awaits a verdict; 0 if there is none.
+    `may_force` is True if an operator wants that entry skipped even though a dead process may have applied
+    it.
     """
     floor, admitted = current.floor, []
-    # A silent process may still come back and report the same failure.
+    # While an entry has failed, keep waiting for silent processes: they may yet report the same failure.
     patient = any(report.failed > floor for report in reports.values())
     for one in current.admitted:
         report = reports.get(one.node)
@@ -118,7 +126,7 @@ def revise(
     elif failed > floor and not admitted:
         positions = _what_to_skip(waiting)
     elif failed > floor:
-        return Appliers(floor, tuple(admitted))  # admitting another process would delay the verdict
+        return Appliers(floor, tuple(admitted))  # a newly admitted process would delay the verdict
     known = {one.node for one in admitted}
     for node, report in reports.items():
         goes_on = not report.failed or (bool(positions) and report.failed == failed)
@@ -129,9 +137,10 @@ def revise(
 
 
 def _what_to_skip(waiting: list[ApplyReport]) -> tuple[int, ...]:
-    """Return the position that failed on most nodes.
+    """Return the positions that the next verdict skips: normally the command that raised on most nodes.
 
-    After `VERDICTS_MAX` verdicts, skip all commands, then expiry as well, and then give up.
+    After `VERDICTS_MAX` verdicts on one entry, the next skips all its commands, and the one after that also
+    active expiry. From then on the result is empty: no further verdict is given.
     """
     verdicts = waiting[0].verdicts
     if verdicts == VERDICTS_MAX:

@@ -37,9 +37,10 @@ class BlockedCommands:
         self._waiters = waiters
         self._requests = requests
         self._proposals = proposals
-        """Blocked writes are retried through the log."""
+        """The proposal queue, to which woken writes are added so that they are retried through the log."""
         self._due = due
-        """Blocked reads are retried here: applied entries are committed, so no ReadIndex is needed."""
+        """The queue of runnable reads, to which woken reads are added. They need no new ReadIndex, because
+        the entry that woke them is committed."""
 
     def answer(self, request: Request, replies: list[Reply], now_ms: int) -> None:
         """Handle the replies of a blocking request: finish it, or block it if it found nothing."""
@@ -50,7 +51,7 @@ class BlockedCommands:
             waiter = self._waiters.find(request)
             self._requests.finish(request, replies)
             if waiter is not None and type(replies[-1]) is ErrorReply:
-                self.wake(waiter.names)  # it consumed nothing, so wake the next waiter
+                self.wake(waiter.names)  # the retry consumed nothing, so wake the next waiter
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
         """Block a request whose command found nothing. Return False if it can be answered instead."""
@@ -82,7 +83,7 @@ class BlockedCommands:
         return True
 
     def _was_too_late(self, waiter: Waiter) -> bool:
-        """Tell whether a value of another type replaced the data that woke a command before its retry."""
+        """Tell whether the value that woke `waiter` was replaced by another type before the retry ran."""
         awaited = waiter.awaited
         kinds = [self._machine.offer(name)[0] for name in waiter.names]
         return not (awaited.needed or awaited.once or awaited.kind in kinds)
@@ -103,9 +104,10 @@ class BlockedCommands:
                     self._due.append(request)
 
     def _skip_others(self, request: Request, reply: Blocked, index: int) -> None:
-        """Advance the revision of a blocked CHANGES to `index`, since no change up to there has woken it.
+        """Advance the start revision of a blocked CHANGES to `index`; no change up to there matched it.
 
-        Otherwise it would scan the changes of all other keys, or find that they are no longer retained.
+        Otherwise its retry would scan the changes of all other keys, or fail because they are no longer
+        retained.
         """
         argv, since = request.commands[0], reply.since[0]
         if since < index and self._machine.has_followed(since) and awaited_by(argv, 0).prefix is not None:
@@ -116,15 +118,18 @@ class BlockedCommands:
         self.wake(self._waiters.following(changes))
 
     def wake_all(self) -> None:
-        """Recheck all blocked commands, because their keys now map to other storage keys."""
+        """Recheck all blocked commands, after a database was replaced or a snapshot installed."""
         self._waiters.rename(self._machine.names_of)
         self.wake(list(self._waiters.by_name))
 
     def end_waits(self, now_ms: int, deadline_ms: int) -> None:
-        """Time out blocked commands. Some make a last attempt through the log, due by `deadline_ms`."""
+        """End the blocked commands whose timeout has passed.
+
+        A blocked ONCE makes a final attempt through the log, with `deadline_ms` as its deadline.
+        """
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:
-                request.leaving = True  # run it once more, so that its reply is current
+                request.leaving = True  # rerun the read without blocking, for a current reply
                 self._skip_others(request, blocked, self._machine.applied_index)
                 self._due.append(request)
             elif (last := last_attempt(request.commands[0])) is None:

@@ -2,7 +2,7 @@
 
 A request goes to the leader as a Raft message, and is resent if no response comes. Success is read from the
 configurations that this node applies, not from the response: the response may be lost, and a leader may lose
-a change that it has started. So every outcome is either certain or reported as unknown.
+a change that it has started. If the outcome is not certain by the deadline, the client gets -UNKNOWN.
 """
 
 from __future__ import annotations
@@ -24,11 +24,12 @@ from balsadb.util.address import format_address, parse_address
 PAUSE_MS: Final = 50
 """Delay before retrying a request that the leader could not start."""
 RETRY_CUTOFF_MS: Final = 200
-"""Retries stop this long before the deadline, because a late one would leave the outcome unknown."""
+"""A denied request is not retried this close to its deadline: a retry still unanswered at the deadline would
+leave the outcome unknown."""
 NODES_MAX: Final = 16
 """Maximum number of nodes in one change; more are assumed to be a typo."""
 NODE_ID_MAX: Final = 65_535
-"""Must match the limit in `server.config`."""
+"""Highest node id. Must equal `NODE_ID_MAX` in `server.config`."""
 
 SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
@@ -52,7 +53,7 @@ class ChangeGoal:
     successor: NodeId = NO_NODE
 
     def done(self, now: Configuration) -> bool:
-        """Tell whether `now` has the requested members and has left joint consensus."""
+        """Tell whether the configuration `now` has the requested members and is not joint."""
         entered = all(member.id in now.voters for member in self.add)
         return entered and set(self.remove) <= set(now.removed) and not now.outgoing
 
@@ -61,7 +62,7 @@ class ChangeGoal:
         return leader == self.successor if self.successor else leader != former
 
     def begun(self, now: Configuration) -> bool:
-        """Tell whether `now` shows the change as started."""
+        """Tell whether the configuration `now` shows that this change has started."""
         coming, going = {*now.promote, *now.voters}, {*now.retire, *now.removed}
         if now.outgoing:
             going |= set(now.outgoing) - set(now.voters)
@@ -69,7 +70,7 @@ class ChangeGoal:
 
 
 def parse(argv: Command) -> ChangeGoal | ErrorReply:
-    """Read `RAFT ADD ...`, `REMOVE`, `REPLACE` or `TRANSFER`. Several nodes may be named at once."""
+    """Parse RAFT ADD, REMOVE, REPLACE or TRANSFER. The first three may name several nodes."""
     arguments = argv[2:]
     try:
         match argv[1].upper():
@@ -121,14 +122,14 @@ class _Pending:
         self.request = request
         self.goal = goal
         self.leader = leader
-        """The leader when the request arrived: a transfer has succeeded once another node leads."""
+        """The leader when the request arrived. A transfer without a target is done once another leads."""
         self.next_ms = 0
-        """When to send or resend it to the leader."""
+        """Time at which the request is next sent to the leader."""
         self.open: set[int] = set()
-        """Numbers of the attempts that a leader may have started.
+        """Request numbers of the attempts that were sent and not denied, so a leader may have started them.
 
-        The response to one says nothing about the others (rule P1): a retry may be rejected because the first
-        attempt is in progress.
+        The response to one attempt says nothing about the others (rule P1): a retry may be rejected because
+        the first attempt is in progress.
         """
         self.begun = False
         """True once a committed configuration shows the change."""
@@ -137,7 +138,7 @@ class _Pending:
 
 
 class Changes:
-    """The pending change requests of this node's clients."""
+    """The pending membership changes and leadership transfers requested by this node's clients."""
 
     def __init__(self, node: Node, resend_ms: int) -> None:
         self._node = node
@@ -159,7 +160,7 @@ class Changes:
         return None
 
     def poll(self, now_ms: int, configuration: Configuration) -> Iterator[tuple[Request, Reply]]:
-        """Send the requests that are due to the leader, and yield those that have an outcome."""
+        """Send or resend due requests to the leader; yield the finished requests with their replies."""
         for pending in self._pending.copy():
             reply = self._poll(pending, now_ms, configuration)
             if reply is None and pending.request.deadline_ms <= now_ms:
@@ -198,7 +199,7 @@ class Changes:
         return None
 
     def answered(self, response: ChangeResponse, now_ms: int) -> tuple[Request, Reply] | None:
-        """Handle the leader's response. Return the request and its reply if that settles it."""
+        """Handle the leader's response. If it is a final refusal, return the request and its error reply."""
         number = response.number
         pending = next((one for one in self._pending if number in one.open), None)
         if pending is None or response.verdict == Verdict.BEGUN:
@@ -212,7 +213,10 @@ class Changes:
         return None
 
     def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
-        """Drain the pending requests, with their known outcomes, when this node stops or was `removed`."""
+        """Remove all pending requests, and return each with a reply that says what is known of it.
+
+        Called when this node stops or is removed. In the latter case `removed` is its node id.
+        """
         pending, self._pending = self._pending, []
         return [(one.request, OK if removed in one.goal.remove else _timeout_reply(one)) for one in pending]
 

@@ -15,17 +15,18 @@ LOG_KEPT_MAX: Final = 4
 """During a snapshot transfer, the log after the snapshot may grow to about this multiple of
 `--snapshot-log-bytes`.
 
-`release_bytes` is half of that setting or slightly less (rule C5).
+The limit is computed from `release_bytes`, which is at most half of `--snapshot-log-bytes` (rule C5).
 """
 DROPPED_WEIGHT: Final = 16
-"""A dropped record counts as this many changed keys: it may be a page of 8 KiB."""
+"""Toward the checkpoint threshold, a record deleted in bulk (as by FLUSHDB) counts as this many changed keys,
+because it may be a page of 8 KiB."""
 
 
 class Checkpoints:
-    """The checkpoints of one replica."""
+    """Decides when one replica makes a checkpoint, and compacts the log once it is durable."""
 
     def __init__(self, node: Node, machine: StateMachine, options: ReplicaOptions, log_bytes: int) -> None:
-        """`log_bytes` is the size of the existing log that a checkpoint would allow to be compacted."""
+        """Start from the loaded state. `log_bytes` is the size of the log that a checkpoint could free."""
         self._node = node
         self._machine = machine
         self._options = options
@@ -49,13 +50,15 @@ class Checkpoints:
 
     @property
     def urgent(self) -> bool:
-        """Tell whether a checkpoint is needed even if no entry follows.
+        """Tell whether a checkpoint is needed now, without waiting for another entry.
 
-        Only a checkpoint reclaims the space of dropped records.
+        That is so if one was requested, or if many records were deleted in bulk: only a checkpoint frees
+        their disk space.
         """
         store = self._machine.store
         much = DROPPED_WEIGHT * store.buffer.dropped_records >= self._options.checkpoint_keys_max
-        return self.wanted or (much and not store.checkpoints)  # never stall entries on a pending one
+        # Bulk deletions don't count while a checkpoint is being written, so that they never stall entries.
+        return self.wanted or (much and not store.checkpoints)
 
     @property
     def due(self) -> bool:
@@ -63,7 +66,8 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             self.urgent
-            or machine.store.buffer.cleared  # the cache evicts nothing until the clearing is on disk
+            # After all keys were deleted, the cache evicts nothing until a checkpoint has put that on disk.
+            or machine.store.buffer.cleared
             or machine.changed_keys >= options.checkpoint_keys_max
             or machine.changed_bytes >= options.checkpoint_bytes_max
             or self._log_due
@@ -71,7 +75,7 @@ class Checkpoints:
 
     @property
     def near(self) -> bool:
-        """Tell whether the next checkpoint is halfway due, so that the previous one should finish soon."""
+        """Tell whether the next checkpoint is at least halfway to its trigger, so pending ones are urgent."""
         machine, options = self._machine, self._options
         return (
             2 * machine.changed_keys >= options.checkpoint_keys_max
@@ -87,8 +91,8 @@ class Checkpoints:
     def freeze(self) -> Checkpoint | None:
         """Make a checkpoint of what is applied; None when it can't be made now.
 
-        An entry may be applied before it is durable in the local log. A checkpoint waits for that, so that
-        the state is never ahead of the log after a power loss (rule C3).
+        An entry may be applied before it is durable in the local log. No checkpoint is made until the entry
+        is durable, so that the state is never ahead of the log after a power loss (rule C3).
         """
         machine, node = self._machine, self._node
         if (
@@ -113,7 +117,8 @@ class Checkpoints:
         kept = [
             index
             for index, logged, size in self._sending.values()
-            if self._logged_bytes - logged <= max(bound, size)  # rule C5: stop retaining for a slow transfer
+            # Rule C5: a transfer that is too slow no longer holds back compaction.
+            if self._logged_bytes - logged <= max(bound, size)
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))
 

@@ -1,7 +1,7 @@
 """Detects divergence by comparing the state checksums of the nodes after recent entries (rule S10).
 
-A checksum covers all entries before it. So one comparison at the newest entry that two nodes have both
-applied tells whether they have ever differed.
+Each checksum is cumulative: it covers the effects of all entries applied so far. So one comparison at the
+newest entry that two nodes have both applied tells whether they have ever differed.
 """
 
 from __future__ import annotations
@@ -15,12 +15,13 @@ from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Index, NodeId
 
 KEPT: Final = 8_192
-"""Checksums kept per node, up to twice as many between trims. Nodes further apart can't be compared."""
+"""Number of recent checksums kept per node, one per entry; up to twice as many between trims. Nodes whose
+applied indexes are further apart can't be compared."""
 _BYTES: Final = 4
 
 
 class Window:
-    """The checksums of one node after consecutive entries."""
+    """One node's state checksums after each of a range of consecutive entries."""
 
     __slots__ = ("first", "values")
 
@@ -34,11 +35,11 @@ class Window:
         return self.first + len(self.values) - 1
 
     def at(self, index: Index) -> int | None:
-        """Return the checksum after an entry, if it is kept."""
+        """Return the state checksum after the entry at `index`; None if it is outside the window."""
         return self.values[index - self.first] if self.first <= index <= self.last else None
 
     def trim(self) -> None:
-        """Drop the oldest checksums once there are twice `KEPT`."""
+        """Keep only the newest `KEPT` checksums, once there are twice that many."""
         if (gone := len(self.values) - KEPT) >= KEPT:
             del self.values[:gone]
             self.first += gone
@@ -52,11 +53,14 @@ class Checksums:
         self._others: dict[NodeId, Window] = {}
 
     def begin(self, index: Index, checksum: int) -> None:
-        """Restart this node's window from a checkpoint or a snapshot."""
+        """Restart this node's checksum history at `index`, after loading a checkpoint or a snapshot."""
         self.own = Window(index, [checksum])
 
     def pack(self, first: Index) -> bytes:
-        """Encode this node's checksums from entry `first` on: the newest that fit a report, at least one."""
+        """Encode this node's checksums from entry `first` on, for an `ApplyReport`.
+
+        At least one is encoded. If they don't all fit in a report, the oldest are left out.
+        """
         count = max(1, min(self.own.last - first + 1, CHECKSUM_BYTES_MAX // _BYTES))
         values = self.own.values[-count:]
         return struct.pack(f"<{len(values)}I", *values)
@@ -78,7 +82,7 @@ class Checksums:
         self._others.pop(node, None)
 
     def differing(self) -> dict[NodeId, Index]:
-        """Return the nodes that differ from this one, each with the newest entry that shows it."""
+        """Return the peers whose checksum differs from this node's, each with the newest index compared."""
         found: dict[NodeId, Index] = {}
         for node, other in self._others.items():
             index = min(self.own.last, other.last)
@@ -92,7 +96,7 @@ class Checksums:
         return sorted([one for one, other in self._others.items() if other.at(index) == checksum])
 
     def outvoted_by(self, halves: Halves) -> list[NodeId]:
-        """Return a majority of the voters that agree with each other and not with this node; else nothing."""
+        """Return a majority of nodes that agree with each other but not with this node; empty if none."""
         for node, index in self.differing().items():
             agreeing = self.agreeing_with(node, index)
             if is_quorum_of(halves, agreeing):

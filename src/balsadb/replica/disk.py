@@ -1,4 +1,4 @@
-"""Detects a slow local disk, so that a leader can transfer leadership away from it."""
+"""Detects a slow local disk, so that a leader with one can transfer leadership."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class DiskPace:
         self._began_ms = -1
 
     def slow(self, now_ms: int) -> bool:
-        """Tell whether every write, including the one in flight, has been slow for `slow_disk_ms`."""
+        """Tell whether all log writes of the last `slow_disk_ms` were slow, counting the one in flight."""
         since = self._slow_since_ms
         if since < 0 and self._began_ms >= 0 and now_ms - self._began_ms >= self._options.slow_write_ms:
             since = self._began_ms

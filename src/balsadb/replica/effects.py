@@ -16,7 +16,7 @@ from balsadb.replica.touched import Touched
 
 
 class Effects:
-    """The work that results from one turn, as Raft's `Ready` but for a whole server."""
+    """The I/O that the driver must do after one turn; like Raft's `Ready`, but for a whole server."""
 
     __slots__ = (
         "again",
@@ -51,13 +51,13 @@ class Effects:
         self.snapshots: list[tuple[NodeId, Index]] = []
         """Snapshots to send, as (follower, minimum index); then call `Replica.snapshot_ended`."""
         self.missed = False
-        """True if this node has missed Pub/Sub messages. Subscribers must be told before `published`."""
+        """True if this node has missed Pub/Sub messages. Tell subscribers before delivering `published`."""
         self.published: list[Publication] = []
         """Pub/Sub messages to deliver to subscribers, before the replies."""
         self.logged: Sequence[tuple[int, bytes]] = ()
-        """Log lines of scripts for the event log, as (level, line)."""
+        """Lines that scripts passed to `redis.log`, as (level, line), to be written to the event log."""
         self.incidents: list[Incident] = []
-        """Incidents to write to the event log."""
+        """Command failures, state divergences and repairs, to be written to the event log."""
         self.rolled_back = False
         """True if the state was rolled back to its newest checkpoint, which emptied the cache."""
         self.touched: list[Touched] = []

@@ -9,7 +9,7 @@ from balsadb.raft.types import Entry, EntryKind
 
 
 def apply_entry(machine: StateMachine, entry: Entry, skips: tuple[int, ...]) -> None:
-    """Apply an entry of any kind, leaving out the positions in `skips`. Raises EntryFailed."""
+    """Apply an entry of any kind, except the commands at the positions in `skips`. Raises EntryFailed."""
     index, term, time_ms, payload = entry.index, entry.term, entry.time_ms, payload_of(entry)
     if entry.kind is EntryKind.COMMANDS:
         machine.apply_commands(index, term, time_ms, payload, (), None, skips)

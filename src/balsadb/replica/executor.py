@@ -1,9 +1,10 @@
 """Runs committed entries and reads on the state machine, and makes checkpoints between them.
 
-A read runs between two entries, and both wait until the keys that they need are in memory (rule R5).
+A read runs between two entries, never within one. Entries and reads wait until the keys that they need are in
+memory (rule R5).
 
-If an entry raises, the state is rolled back to the newest checkpoint, and the entries after it are replayed
-without clients noticing (rule S9).
+If an entry raises, the state is rolled back to the newest checkpoint, and the entries since that checkpoint
+are replayed without clients noticing (rule S9).
 """
 
 from __future__ import annotations
@@ -51,10 +52,11 @@ from balsadb.replica.waiters import Waiters
 
 _COMMANDS: Final = EntryKind.COMMANDS
 REPLAYED_MAX: Final = 64
-"""A rollback that replays more entries than this is followed by a checkpoint, since another may follow."""
+"""After a rollback that replays more entries than this, a checkpoint is made, so that another rollback is
+cheap."""
 _STEP_BYTES: Final = 16
-"""Cost of one script step, as the number of bytes that take as long to write."""
-_READS_BYTES_MAX: Final = READS_BYTES_MAX  # an imported name is looked up each time, compiled or not
+"""One step of a script's budget counts as this many written bytes, which take about as long."""
+_READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
 
 
 class Executor:
@@ -91,46 +93,46 @@ class Executor:
         self._skip_entry = options.skip_entry
         self._observed = machine.observed
         self.incidents: list[Incident] = []
-        """Incidents since the end of the last turn."""
+        """Command failures and repairs since the end of the last turn, for the event log."""
         self.broken = False
         """True from an entry's exception until the rollback, while that entry is partially applied."""
         self.running: Index = 0
-        """The entry that is being applied; 0 for none."""
+        """Index of the entry that is being applied; 0 for none."""
         self.suspects = Suspects(node)
         self.handed: deque[Entry] = deque()
-        """Committed entries that are not applied yet, because a checkpoint has to come first."""
+        """Committed entries that Raft has handed out and that are not applied yet."""
         self.due: deque[Request] = deque()
-        """Reads that may be answered from the state as it is, in order, once their keys are in memory."""
+        """Reads that are ready to run on the current state, in order, once their keys are in memory."""
         self.blocked = BlockedCommands(machine, waiters, requests, proposals, self.due)
         self.prefetcher = Prefetcher(machine, proposals, options)
         self.spent_bytes = 0
-        """Bytes that the entries applied in this turn have written."""
+        """Apply cost of this turn: the bytes that entries wrote, plus script steps converted to bytes."""
         self.answered_bytes = 0
         """Bytes of the replies to the reads of this turn."""
         self.touched: list[Touched] = []
-        """What this turn has done to keys, while clients track some."""
+        """The keys changed in this turn, for CLIENT TRACKING; recorded only while a client tracks keys."""
         self.missed = False
-        """True if subscribers must be told that they have missed messages."""
+        """True if subscribers must be told that they have missed Pub/Sub messages."""
         self.installing = False
         """True while a snapshot is being installed."""
         self._loaded_index = node.commit_index
-        """Commit index found at start: until it is applied again, clients are told -LOADING."""
+        """The commit index at startup. Clients get -LOADING until the log is replayed that far."""
         self.loading = machine.applied_index < self._loaded_index
-        """True while what was known to be committed at start is replayed."""
+        """True while the log is being replayed up to the commit index found at startup."""
         machine.store.catch_up(self.loading)
 
     # ---------------------------------------------------------------- entries
 
     @property
     def is_usable(self) -> bool:
-        """Tell whether clients may be answered from the state."""
+        """Tell whether the state may serve clients: it is not being rolled back and has not diverged."""
         return not (self.broken or self._gate.replaying or self._gate.diverged)
 
     def apply(self, effects: Effects, now_ms: int) -> None:
-        """Apply the committed entries in `handed`, as far as the gate, checkpoints and prefetching allow."""
+        """Apply the entries in `handed`, until one must wait for `ApplyGate`, a checkpoint or a prefetch."""
         handed, machine, gate = self.handed, self._machine, self._gate
         store = machine.store
-        if self.broken or self.incidents:  # these are logged before anything else runs
+        if self.broken or self.incidents:  # incidents are logged before any further entry runs
             effects.again |= not self.broken
             return
         gate.follow()
@@ -189,9 +191,10 @@ class Executor:
                 apply_entry(machine, entry, skips)
                 if entry.kind is EntryKind.MEMBERSHIP:
                     self._membership.take(decode_configuration(payload_of(entry)))
-            self._tell_changes()  # keys may have expired, whatever the entry is
+            self._tell_changes()  # an entry of any kind may have expired keys
             if index <= self._loaded_index:
-                observed.messages.clear()  # published before this start, and so before any client came
+                # Drop Pub/Sub messages that predate this process and its subscribers.
+                observed.messages.clear()
             if skips:
                 self.incidents.append(Skipped(index, skips))
             self._proposals.discard_dead(entry.term)
@@ -213,7 +216,10 @@ class Executor:
             self._checkpoints.wanted = True
 
     def _forget_observed(self, published: int) -> None:
-        """Discard the side effects of the latest entry. The first `published` messages predate it."""
+        """Discard the latest entry's notifications, Pub/Sub messages and script log lines.
+
+        The first `published` Pub/Sub messages come from earlier entries, and are kept.
+        """
         observed = self._observed
         observed.changes, observed.database_replaced, observed.reads = {}, False, []
         del observed.messages[published:]
@@ -227,7 +233,7 @@ class Executor:
         self.incidents.append(fault)
 
     def roll_back(self, effects: Effects) -> None:
-        """Undo the entry that has raised, as soon as the checkpoints from before it are written."""
+        """Roll back to the newest checkpoint after an entry raised, once pending checkpoints are written."""
         machine = self._machine
         if machine.store.checkpoints or self.installing:
             return
@@ -245,7 +251,7 @@ class Executor:
         self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
     def _note_scripts(self, effects: Effects, is_own: bool) -> None:
-        """Charge for the steps of the scripts that just ran. Only the client's node keeps their log lines."""
+        """Add the steps of recent scripts to this turn's cost, and keep their log lines if `is_own`."""
         steps = self._machine.take_steps()
         if steps:
             self.spent_bytes += _STEP_BYTES * steps
@@ -254,7 +260,7 @@ class Executor:
                 effects.logged = [*effects.logged, *lines]
 
     def _apply_commands(self, entry: Entry, skips: tuple[int, ...], now_ms: int) -> bool:
-        """Apply a COMMANDS entry and answer its clients. Return True if they are clients of this node."""
+        """Apply a COMMANDS entry. If this process proposed it, answer its clients and return True."""
         payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
@@ -274,12 +280,12 @@ class Executor:
             self._observed.reads = []
         if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:
             return False
-        if own is None:  # it bears our boot number or a later one, but we did not propose it
+        if own is None:  # the payload has our node id and a current or later boot, but is not ours
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
-        # Only the origin answers, and only from its own apply; nothing is keyed by index.
+        # This process is the entry's origin, so it answers the clients, with the replies it just computed.
         for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, now_ms):
             request.order.written = index
-            request.seen_index = index - 1  # later commands of the entry may have changed what it read
+            request.seen_index = index - 1  # later commands in the entry may change keys that it read
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
             else:
@@ -307,7 +313,7 @@ class Executor:
     # ------------------------------------------------------------------ reads
 
     def answer_reads(self, effects: Effects, now_ms: int) -> None:
-        """Answer the reads that are due, in their order, as far as their keys are in memory (rule P6)."""
+        """Answer the runnable reads in order, stopping at one whose keys are not in memory (rule P6)."""
         due, store = self.due, self._machine.store
         if not self.is_usable:
             return
@@ -315,7 +321,7 @@ class Executor:
             stopwatch.begin()
         while due:
             if self.answered_bytes >= self._apply_bytes_max:
-                effects.again = True  # replies count toward output limits only once the turn ends
+                effects.again = True  # end the turn, so that output buffer limits see these replies
                 return
             if not store.table.complete and not self.prefetcher.serve_reads(due):
                 return
@@ -330,7 +336,10 @@ class Executor:
                     return
 
     def overdue_reads(self, now_ms: int) -> list[Request]:
-        """Remove and return the reads that timed out while the state was unusable; all for `FOREVER`."""
+        """Remove and return the runnable reads whose deadline is at or before `now_ms`.
+
+        Used while the state can't serve reads. Pass `FOREVER` to remove all of them.
+        """
         waiting = [request for request in self.due if request.replies is None]
         self.due.clear()
         self.due.extend([request for request in waiting if request.deadline_ms > now_ms])
@@ -379,7 +388,7 @@ class Executor:
     # ---------------------------------------------------------- checkpoints and snapshots
 
     def freeze(self, effects: Effects) -> bool:
-        """Make a checkpoint of what is applied; False when it can't be made now."""
+        """Make a checkpoint of the applied state. Return False if that is not possible now."""
         checkpoint = None if self.installing or self.broken else self._checkpoints.freeze()
         if checkpoint is not None:
             effects.checkpoints.append(checkpoint)
@@ -406,7 +415,6 @@ class Executor:
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
 
-        False: ignored, because this node has applied as much meanwhile.
         """
         state, node, proposals = metadata, self._node, self._proposals
         self.installing = False
@@ -428,7 +436,7 @@ class Executor:
         self.missed = True  # the entries that the snapshot covers may have published messages
         self._checkpoints.durable_index = state.index
         self._membership.take(configuration)
-        # Rule P4: for payloads that the snapshot covers, this node has no replies.
+        # Rule P4: this node's payloads that the snapshot covers have run, but their replies are unknown here.
         origin = self._machine.origins.get(node.id)
         if origin is not None and origin.boot >= self._boot:
             if origin.boot > self._boot or origin.last > proposals.sequence:

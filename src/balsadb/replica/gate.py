@@ -15,7 +15,7 @@ _ALL: Final = 2**61
 
 
 class ApplyGate:
-    """Tracks the `Appliers` entries in the log.
+    """Tracks the log's `Appliers` entries, which hold verdicts and say which processes may apply.
 
     Such an entry takes effect once it is committed, even before the entries that precede it are applied.
     """
@@ -25,27 +25,27 @@ class ApplyGate:
         self._machine = machine
         self._boot = boot
         self._replayed = node.commit_index
-        """An earlier process has applied the entries up to here (`raft.durability`)."""
+        """The commit index stored at startup. An earlier process applied the entries up to it."""
         self._reached: Index = 0
         self._newest: Entry | None = None
         self._commit_index: Index = 0
         """The newest `Appliers` entry and the commit index, as of the last `renew`."""
         self._admission: Index = 0
-        """Index of the entry that has admitted this process; 0 when it is not admitted."""
+        """Index of the `Appliers` entry that permitted this process to apply entries; 0 if none does."""
         self.limit: Index = 0
-        """The last entry that may be applied now."""
+        """Index of the last entry that this process may apply now."""
         self.skips: dict[Index, tuple[int, ...]] = {}
-        """Positions to skip by entry index, according to committed verdicts."""
+        """For each entry index, the positions of the commands that committed verdicts skip."""
         self.announced: dict[Index, tuple[int, ...]] = {}
         """Like `skips`, but including uncommitted verdicts."""
         self.latest: Appliers | None = None
-        """The newest appliers, committed or not; None before the first."""
+        """The content of the newest `Appliers` entry, committed or not; None before the first."""
         self.returned: Index = 0
-        """Index of the newest admission that this process has given up."""
+        """This process has given up any permission to apply that was granted at or before this index."""
         self.fault: Fault | None = None
         """The failure of the entry at which applying has stopped, if any."""
         self.verdicts = 0
-        """Number of verdicts that existed for the failed entry when it raised."""
+        """Number of verdicts that the failed entry already had when it raised."""
         self.diverged: Index = 0
         """First index at which the local state is known to differ from the majority's; 0 for none."""
         self.changed = True
@@ -59,7 +59,7 @@ class ApplyGate:
 
     @property
     def replaying(self) -> bool:
-        """Tell whether the state is older than what clients have seen of it, after a rollback."""
+        """Tell whether entries that clients have already seen are being replayed after a rollback."""
         return self._machine.applied_index < self._reached
 
     @property
@@ -79,7 +79,7 @@ class ApplyGate:
             self.renew()
 
     def renew(self) -> None:
-        """Recompute the verdicts, the admission and the limit from the log and the state machine."""
+        """Recompute from the log which commands to skip, and how far this process may apply."""
         log, stored = self._node.log, self._machine.appliers
         self._newest, self._commit_index = log.appliers[-1] if log.appliers else None, log.commit_index
         committed = [entry for entry in log.appliers if entry.index <= log.commit_index]
@@ -109,25 +109,26 @@ class ApplyGate:
             return 0
         limit = _ALL
         if current is not None and self._admission <= self.returned:
-            limit = max(self._replayed, self.reached, current.floor)  # none of these can be skipped any more
+            # Without permission to apply, go only as far as entries that no verdict can skip any more.
+            limit = max(self._replayed, self.reached, current.floor)
         for index, positions in self.announced.items():
             if index > self._machine.applied_index and positions != self.skips.get(index):
-                limit = min(limit, index - 1)  # after a start the verdict is not yet known to be committed
+                limit = min(limit, index - 1)  # wait until the verdict on this entry is known to be committed
         return limit if self.fault is None else min(limit, self.fault.index - 1)
 
     def fail(self, fault: Fault) -> None:
-        """Stop before a failed entry, until it gets a new verdict or a snapshot covers it."""
+        """Stop applying at the entry that raised, until it gets a new verdict or a snapshot covers it."""
         self._reached = self.reached
         self.fault, self.verdicts = fault, len(self.skips.get(fault.index, ()))
         self.renew()
 
     def diverge(self, index: Index) -> None:
-        """Apply nothing more until there is a snapshot."""
+        """Record that the state has diverged at `index`, and stop applying until a snapshot replaces it."""
         self.diverged = index
         self.renew()
 
     def give_up_admission(self, index: Index) -> None:
-        """Give up every admission up to `index`, so that no verdict waits for this process."""
+        """Give up any permission to apply granted up to `index`, so no verdict waits for this process."""
         self.returned = max(self.returned, index)
         self.renew()
 

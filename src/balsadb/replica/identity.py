@@ -1,9 +1,9 @@
-"""The identity of the members, bound in the log (rule W5).
+"""Records the cluster id and each member's store id in the log, and checks nodes against them (rule W5).
 
 A new cluster has no id: its initial members know each other from an identical `--cluster` flag. The first
 leader generates the cluster id and writes it to the log, with the store id that each member presented in its
-hello. From then on a member is its node id **and** its data directory. An empty or foreign directory under a
-known id is rejected, because it has forgotten its votes and the entries it acknowledged.
+`Hello`. From then on a member is identified by its node id **and** its data directory. An empty or foreign
+directory under a known id is rejected, because it has forgotten its votes and the entries it acknowledged.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ def bind_members(
 ) -> Configuration | None:
     """Return the configuration updated with newly learned identities, or None if nothing is new.
 
-    `identities` maps a node id to (store id, client address) as said in its hello. A store id once bound
-    is never changed here; only a client address may move.
+    `identities` maps a node id to (store id, client address) from that node's `Hello`. A store id that is
+    already recorded is never changed; a client address may be.
     """
     members = tuple(_bound(member, identities.get(member.id)) for member in configuration.members)
     cluster_id = configuration.cluster_id or fresh_cluster_id
@@ -48,7 +48,7 @@ def _bound(member: Member, identity: tuple[bytes, str] | None) -> Member:
 
 
 def stranger(configuration: Configuration, node: NodeId, store_id: bytes) -> str | None:
-    """Say why the data directory `store_id` is not the one that the log knows for `node`; None when it is."""
+    """Return an error message if `node` is no member or has the wrong `store_id`; otherwise None."""
     if node in configuration.removed:
         return f"node {node} was removed from this cluster; its id is never used again"
     if configuration.member(node) is None:
@@ -57,7 +57,7 @@ def stranger(configuration: Configuration, node: NodeId, store_id: bytes) -> str
 
 
 def exchanged(configuration: Configuration, node: NodeId, store_id: bytes) -> str | None:
-    """Return an error message if the log binds `node` to another data directory, else None."""
+    """Return an error message if the configuration records another store id for `node`; otherwise None."""
     member = configuration.member(node)
     if member is not None and member.store_id and member.store_id != store_id:
         return (
@@ -69,9 +69,10 @@ def exchanged(configuration: Configuration, node: NodeId, store_id: bytes) -> st
 
 
 def later_start(found: int, boot: int) -> str:
-    """Return the error message for data written under this boot number or a later one (rule P2).
+    """Return the error message for a payload from boot `found` that this process did not propose (rule P2).
 
-    `META` counts the boots, so a number never repeats.
+    `found` is at least this process's `boot`. So the file `META`, which counts the boots, is outdated, or
+    another process uses a copy of the data directory.
     """
     another = "another " if found == boot else ""
     return (

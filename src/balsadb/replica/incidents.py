@@ -11,20 +11,20 @@ from balsadb.raft.types import Index, NodeId
 
 
 class Skipped(msgspec.Struct, frozen=True):
-    """An entry was applied without the positions that verdicts said to skip."""
+    """An entry was applied without the commands at `positions`, which verdicts said to skip."""
 
     index: Index
     positions: tuple[int, ...]
 
 
 class Unresolved(msgspec.Struct, frozen=True):
-    """An entry has failed a while ago, and there is neither a verdict nor a node that has applied it."""
+    """An entry raised a request timeout ago, and there is still no verdict and no node that applied it."""
 
     fault: Fault
 
 
 class Suspect(msgspec.Struct, frozen=True):
-    """An entry is about to run that may have crashed the previous process."""
+    """An entry that may have crashed the previous process is about to run."""
 
     index: Index
     """The entry's index; 0 once the last suspect entry has run."""
@@ -45,7 +45,7 @@ class Disputed(msgspec.Struct, frozen=True):
 
 
 class Repairing(msgspec.Struct, frozen=True):
-    """This node asks another one for a snapshot, to replace its own state."""
+    """This node is requesting a snapshot from `donor`, to replace its own state."""
 
     donor: NodeId
 

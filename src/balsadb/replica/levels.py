@@ -1,4 +1,4 @@
-"""Tracks the members' feature levels, and holds writes until all members support them (rule S4)."""
+"""Tracks the members' feature levels, and delays writes until the cluster's level allows them (rule S4)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from balsadb.replica.request import Request
 
 
 def _needed(request: Request) -> int:
-    """Return the feature level that the cluster must have reached before a request is proposed, or 0."""
+    """Return the cluster feature level that a request needs before it is proposed; 0 if any level will do."""
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
         command = lookup(argv[0]) if argv else None
@@ -44,13 +44,13 @@ class FeatureLevels:
         proposals.level = machine.level
 
     def is_early(self, request: Request) -> bool:
-        """Tell whether a request needs a higher feature level, or follows a held one on its connection."""
+        """Tell whether a request needs a higher feature level, or its connection already waits for one."""
         if any(other.order is request.order for other in self._early):
             return True
         return _needed(request) > self._machine.level
 
     def hold(self, request: Request) -> ErrorReply | None:
-        """Hold a request until the level is raised. Return an error reply if a member is too old for it."""
+        """Hold a request until the feature level rises, or return an error if a member can't support it."""
         older = self._find_older(_needed(request))
         if older is not None:
             return too_new(older)
@@ -58,7 +58,7 @@ class FeatureLevels:
         return None
 
     def find_common(self) -> int:
-        """Return the highest feature level that all members have said they know; 0 for none."""
+        """Return the highest feature level that all members have announced support for; 0 if none."""
         return max((level for level in AGREED if self._find_older(level) is None), default=0)
 
     def _find_older(self, level: int) -> NodeId | None:
@@ -67,7 +67,7 @@ class FeatureLevels:
         return next((node for node in members if self.by_node.get(node, 0) < level), None)
 
     def follow_log(self) -> None:
-        """Adopt the state machine's feature level, and release the held requests that it allows."""
+        """Adopt the state machine's feature level, and propose the held requests that this level allows."""
         proposals, level = self._proposals, self._machine.level
         if level > proposals.level:
             proposals.level = level

@@ -1,4 +1,4 @@
-"""Every bound of a replica, with its unit and what happens when it is reached."""
+"""The limits and timeouts of a replica."""
 
 from __future__ import annotations
 
@@ -18,74 +18,78 @@ It dominates small writes, and must be counted so that a log of small writes is 
 
 _CHECKPOINT_SHARE_MIN: Final = 0.7
 _GOLDEN: Final = 0.618034
-"""The fractional parts of multiples of the golden ratio are well spread for any small set of node ids."""
+"""Staggers the checkpoint thresholds: the fractional parts of node id times the golden ratio are spread
+evenly for any small set of ids."""
 
 
 class ReplicaOptions(msgspec.Struct, frozen=True):
     """Limits and timeouts. The defaults suit a local network."""
 
     request_timeout_ms: int = 2500
-    """A request without an outcome after this gets an error that says what is certain."""
+    """A request still unanswered after this time gets an error, which says whether it may have run."""
     resend_ms: int = 500
-    """Proposals and ReadIndex requests without progress are resent after this election timeout (rule P3)."""
+    """Proposals and ReadIndex requests are retried after this long without progress (rule P3). The server
+    sets it to the election timeout."""
     payload_bytes_max: int = 1024 * 1024
-    """A payload takes no further request past this; one request is always admitted."""
+    """Limit on the bytes of requests in one payload. A single request may exceed it."""
     payload_commands_max: int = 16_384
-    """A payload takes no further request past this many commands."""
+    """Limit on the commands in one payload. A single request may exceed it."""
     window_bytes_max: int = 8 * 1024 * 1024
-    """Bytes of own payloads in flight (W of rule B1). Past it requests wait; one is always admitted."""
+    """Limit on the bytes of this node's payloads in flight; at the limit, further writes wait (rule B1)."""
     collect_commands_min: int = 64
     """A batch with fewer commands than this may wait for more."""
     collect_ms_max: int = 10
-    """Longest time that a batch waits, for a payload in flight or for clients.
+    """Longest time that queued writes wait for a payload in flight, or for more commands.
 
-    With 50 ms between data centres, one payload in flight must not delay all other commands.
+    Without this limit, on a slow link such as 50 ms between data centres, each payload in flight would delay
+    all later writes by a round trip.
     """
     return_ms_max: int = 2
     """How long a batch waits for the next command of a client that was just answered."""
     queued_bytes_max: int = 64 * 1024 * 1024
-    """Bytes of requests held by this node. Past it requests are refused with -TRYAGAIN."""
+    """Limit on the bytes of this node's unanswered requests. Beyond it, new requests get -TRYAGAIN."""
     apply_bytes_max: int = 4 * 1024 * 1024
-    """Budget per turn for bytes written by entries, and for read replies. The last one may exceed it."""
+    """Budget per turn for the bytes that entries write, and separately for read replies. The turn's last
+    entry or read may exceed it."""
     checkpoint_keys_max: int = 65_536
-    """Changed keys that trigger a checkpoint (rule C1)."""
+    """Number of changed keys that triggers a checkpoint (rule C1)."""
     checkpoint_bytes_max: int = 32 * 1024 * 1024
     """Changed bytes that trigger a checkpoint."""
     checkpoints_max: int = 2
-    """Checkpoints waiting to be written. At this limit the node stops applying until the disk catches up."""
+    """Limit on checkpoints waiting to be written. When another is due, applying waits for the disk."""
     release_bytes: int = 32 * 1024 * 1024
     """Log bytes that trigger a checkpoint however few keys changed, so that the log can be compacted."""
     prefetch_keys_max: int = 4_096
-    """Keys per prefetch (rule R5)."""
+    """Maximum number of keys in one prefetch (rule R5)."""
     prefetch_bytes_max: int = 16 * 1024 * 1024
-    """Bytes of values prefetched for one group of entries or reads; may be exceeded by a few values.
+    """Limit on the bytes of values prefetched for one group of entries or reads; a few values may exceed it.
 
-    At the limit, those whose values are loaded run. If there are none, the first runs and reads the rest on
-    demand.
+    At the limit, the entries or reads whose values are all loaded run. If there are none, the first one runs
+    anyway and reads its remaining values on demand.
     """
     prefetch_slices_max: int = 64
-    """Key ranges per prefetch, for the scans that are about to run."""
+    """Maximum number of key ranges in one prefetch, for the scans that are about to run."""
     read_questions_max: int = 64
-    """ReadIndex requests in flight. At this limit reads queue for the next one."""
+    """Limit on ReadIndex requests in flight. At the limit, new reads queue until one is answered."""
     collect_reads_min: int = 10
-    """With fewer reads outstanding, each turn sends its own ReadIndex request.
+    """With fewer reads outstanding than this, each turn sends its own ReadIndex request.
 
     With more, reads wait for the response to the previous request and share the next one.
     """
     answer_ms_max: int = 2
     """Longest wait for the previous ReadIndex response, so that a distant leader does not delay all reads."""
     slow_write_ms: int = 250
-    """A write to the log that takes longer is slow."""
+    """A log write that takes at least this long counts as slow."""
     slow_disk_ms: int = 3_000
     """A leader whose writes are all slow for this long transfers leadership to a follower that is ahead."""
     stale_read_ms: int = 5_000
     """READONLY reads are refused on a node whose state may be older than this (rule R4)."""
     idle_probe_ms: int = 1_000
-    """A node without reads sends a ReadIndex request at this interval, to bound its own staleness."""
+    """A node without reads sends a ReadIndex request at this interval, to know how stale its state is."""
     probe_ms: int = 250
-    """Replaces `idle_probe_ms` while the node serves READONLY reads."""
+    """Interval of the ReadIndex requests that measure staleness, while the node serves READONLY reads."""
     skip_entry: Index = 0
-    """An entry that is not to be run, because an operator wants it skipped (rule S9); 0 for none."""
+    """Index of an entry that must not run, because an operator wants it skipped (rule S9); 0 for none."""
     trust_node: NodeId = 0
     """The node whose state wins when states differ and no majority agrees (rule S10); 0 for none."""
 

@@ -1,8 +1,9 @@
 """Limits each node to one slow script write in flight.
 
 Every node runs every script, and does nothing else meanwhile. With one slow script per node at a time, other
-writes and heartbeats get through between them: a hundred scripts that hit their step limit stall nothing for
-longer than one does. Which scripts are slow is learned by running them.
+writes and heartbeats get through between them: a hundred scripts that hit their step limit delay other writes
+no longer than a single one does. A script counts as slow if it was slow before, or has not yet run on this
+node.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ class LongWrites:
         self.waiting: deque[Request] = deque()
         """Requests that wait for the slow write in flight to finish."""
         self._running: Request | None = None
-        """The slow write that was released last."""
+        """The slow write that was last passed on to be proposed."""
 
     @property
     def ready(self) -> bool:
@@ -29,7 +30,7 @@ class LongWrites:
         return self._running is None or self._running.replies is not None
 
     def go(self) -> Iterator[Request]:
-        """Yield the requests that may be proposed now: one slow write, and any that prove quick."""
+        """Yield the requests that may be proposed now: one slow write, and any now known to be quick."""
         while self.waiting:
             request = self.waiting[0]
             takes_long = self._takes_long(request)

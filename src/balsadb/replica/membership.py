@@ -17,21 +17,22 @@ class Membership:
     ) -> None:
         self._node = node
         self.configuration = configuration
-        """The configuration as of the newest applied MEMBERSHIP entry. At a start the newest committed one,
-        which is applied soon; never one from the end of the log, which may yet be truncated."""
+        """The configuration of the newest applied MEMBERSHIP entry; at startup, of the newest committed one.
+        Never an uncommitted configuration, which could still be truncated."""
         self.identities: dict[NodeId, tuple[bytes, str]] = {node: (store_id, client_address)}
-        """(store id, client address) as each node said in its hello; the driver adds the others."""
+        """Each node's (store id, client address). The driver adds those of peers, from their `Hello`."""
         self.removed = False
         """True once this node knows that it was removed, after which it refuses all requests."""
         self.outside: ErrorReply | None = None if node in configuration.everyone() else NOT_YET
         """The error reply for clients while this node is not yet, or no longer, a member."""
 
     def take(self, configuration: Configuration) -> None:
-        """Adopt an applied configuration. Raises LocalFault if it binds this node to another directory."""
+        """Adopt an applied configuration. Raises LocalFault if it has another store id for this node."""
         self.configuration = configuration
         if self.removed:
             return
-        # A joining node replays configurations that predate it. Removal is signalled separately.
+        # Absence from the configuration means "not yet a member": a joining node replays configurations that
+        # predate it. A removal is recorded by `leave`.
         self.outside = None if self._node in configuration.everyone() else NOT_YET
         reason = exchanged(configuration, self._node, self.identities[self._node][0])
         if reason is not None:

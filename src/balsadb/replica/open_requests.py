@@ -20,7 +20,7 @@ class OpenRequests:
         self.finished: list[Request] = []
         """Answered client requests for the driver, in the order answered."""
         self.ready_backlogs: deque[ConnectionOrder] = deque()
-        """Connections whose backlog can be dispatched now."""
+        """Connections whose requests in flight are all answered, so their queued requests can start."""
         self.own_order = ConnectionOrder()
         """The pseudo-connection of the requests that the node makes itself."""
 

@@ -18,7 +18,7 @@ from balsadb.replica.waiters import FOREVER
 
 
 class OwnEntries:
-    """Proposes the node's internal entries, one command at a time."""
+    """Proposes the entries that no client asked for, with at most one internal command in flight."""
 
     def __init__(
         self,
@@ -59,10 +59,10 @@ class OwnEntries:
             self._move_clock()
 
     def _bind_members(self) -> None:
-        """Propose the member identities learned from hellos (rule W5)."""
+        """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""
         node, membership = self._node, self._membership
         if node.configuration != membership.configuration:
-            return  # a change is in progress (rule M2: one at a time)
+            return  # a membership change is in progress (rule M2: one at a time)
         bound = bind_members(membership.configuration, membership.identities, self._fresh_cluster_id)
         if bound is not None:
             node.propose_entry(EntryKind.MEMBERSHIP, encode_configuration(bound))
@@ -76,10 +76,10 @@ class OwnEntries:
                 self.write([RAISE_LEVEL, b"%d" % common])
 
     def _move_clock(self) -> None:
-        """Append a CLOCK entry when something has expired and no other entry would advance log time.
+        """Append a CLOCK entry when an expiry is due and no other entry would advance log time.
 
-        Any entry in flight advances log time too, and may itself be a CLOCK entry. So at most one CLOCK entry
-        is in flight, and they don't pile up while the quorum is lost (rule S6).
+        None is appended while any entry is unapplied, since that entry advances log time too. So CLOCK
+        entries don't pile up while the quorum is lost (rule S6).
         """
         node, machine = self._node, self._machine
         ahead_ms = lead_to_record(machine.ahead_ms, node.ahead_ms)

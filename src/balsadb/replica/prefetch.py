@@ -3,8 +3,8 @@
 This keeps disk reads off the event loop. This module decides what to read; `server/runtime/prefetch.py` reads
 it.
 
-Value sizes are unknown in advance, so a prefetch has a byte budget and ends when that is used up. Entries or
-reads whose keys are loaded by then run before more is read, or the next keys would evict theirs.
+Value sizes are unknown in advance, so a prefetch has a byte budget and ends when that is used up. The entries
+or reads whose keys are loaded by then run before the next prefetch, which could otherwise evict those keys.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request
 
 ROUNDS_MAX: Final = 10
-"""Prefetch rounds before a command runs: one per level of a collection's B+-tree.
+"""Maximum number of prefetches before a command runs. Each loads one level of a collection's B+-tree.
 
 Keys that are still missing then are read on demand.
 """
 
 
 class Prefetch:
-    """Keys that are needed in memory before something can run (rule R5)."""
+    """A request to read keys from disk before the entries or reads that need them run (rule R5)."""
 
     __slots__ = ("base", "evictions", "expiry_start", "keys", "needs", "room", "slices")
 
@@ -50,13 +50,15 @@ class Prefetch:
         self.needs = needs
         self.keys = list(needs)
         self.room = room
-        """Remaining budget for values, in bytes. Beyond it only headers are read, until a value is needed."""
+        """Remaining byte budget for values. Once it is used up, only record headers are kept, and the
+        prefetch stops when it reaches a key whose value is needed."""
         self.base = base
         """The backend to read from."""
         self.evictions = evictions
-        """Lets `CachedStore.prefetched` detect results that went stale during the read."""
+        """The cache's eviction count at the start, by which `CachedStore.prefetched` detects stale
+        results."""
         self.expiry_start = expiry_start
-        """Position from which to read ahead in the expiry index, or None."""
+        """Position from which to read ahead in the expiry index; None if that index is not read."""
         self.slices = slices
         """Key ranges to read ahead for scans, as (start, number of keys)."""
 
@@ -79,7 +81,7 @@ class Prefetcher:
         self._rounds = 0
         """Prefetch rounds so far for the next entries or reads."""
         self._bytes = 0
-        """Bytes of values loaded in those rounds."""
+        """Bytes of values prefetched so far for the next entries or reads."""
         self._ends: list[int] = []
         """Cumulative key count for each entry or read in the current prefetch."""
         self._first_index = 0
@@ -87,18 +89,18 @@ class Prefetcher:
         self._expiry_index_read = False
         """True once the part of the expiry index that the next entry needs has been prefetched."""
         self._reads = 0
-        """How many of the reads that are due have all their keys in memory."""
+        """Number of reads at the head of the executor's queue whose keys have been prefetched."""
 
     def reset(self) -> None:
         """Abandon the prefetch in flight, because the state has been replaced."""
         self.in_flight, self._reads, self._index = None, 0, 0
 
     def read_answered(self) -> None:
-        """Note that the first of the reads that are due has left."""
+        """Note that the first read in the executor's queue has been taken off it."""
         self._reads = max(0, self._reads - 1)
 
     def forget_reads(self) -> None:
-        """Note that no read is due any more."""
+        """Forget which queued reads were prefetched, because reads were removed from the queue."""
         self._reads = 0
         if self._for_reads:
             self._ends = []
@@ -123,7 +125,8 @@ class Prefetcher:
     def serve_entries(self, entries: deque[Entry], is_risky: Callable[[Index], bool]) -> bool:
         """Prefetch the keys of the next entries. Return True if the first entry may be applied now.
 
-        Finding a command's keys may involve a dry run, so entries that may hang are not prefetched.
+        Finding a command's keys may involve a dry run, so entries that may hang or crash the process
+        (`is_risky`) are not prefetched.
         """
         first = entries[0]
         index = first.index
@@ -164,9 +167,9 @@ class Prefetcher:
             self._ends = [end + len(keys) - wanted for end in self._ends]
         self._rounds += 1
         if keys and self._rounds < ROUNDS_MAX:
-            self._index = 0  # a page read now may point to child pages
+            self._index = 0  # check these entries again: a loaded page may point to uncached children
         else:
-            # The first one may need more keys than are read at a time; the rest is read when it runs.
+            # Let the first entry run even if some of its keys are still uncached; it reads them on demand.
             self._index, self._rounds = max(self._index, index), 0
         self._for_reads = False
         return self._read(keys)

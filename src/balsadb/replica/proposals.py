@@ -6,13 +6,13 @@ A payload goes through these states:
                   ^                    |
                   +--- proved dead ----+
 
-All payloads in the window are addressed to the same term: a payload for a newer term is made only once the
-outcome of the older ones is known. So a node's sequence numbers have no gaps, as the state machine requires
-(rule P2).
+The *window* holds the payloads in flight. All of them were proposed in the same term: a payload for a newer
+term is made only once the outcome of the older ones is known. So a node's sequence numbers have no gaps, as
+the state machine requires (rule P2).
 
-Why a dead payload is certainly dead (rule P1): one addressed to term T can enter the log only as an entry
-of term T, and terms never decrease along the log. When this node applies an entry of a later term, every
-payload of T that it has not run by then will never run.
+A payload is *dead* when it can never run (rule P1). A payload proposed in term T can enter the log only as an
+entry of term T, and terms never decrease along the log. So once this node applies an entry of a later term,
+every payload of T that has not run is dead.
 """
 
 from __future__ import annotations
@@ -52,14 +52,15 @@ class Payload:
         self.term = term
         """The only term in which this payload can be appended."""
         self.data = data
-        """The encoded batch; sent again byte for byte the same (rule P3)."""
+        """The encoded batch. A resend uses exactly these bytes (rule P3)."""
         self.requests = requests
         self.reads = reads
-        """The reads that run only on this node, by position in the whole batch (rule P6)."""
+        """The reads pipelined between the writes, as (position in the batch, command). They run only on this
+        node (rule P6)."""
 
 
 class Proposals:
-    """The queue and the window of one origin."""
+    """This node's queued write requests, and its payloads in flight (the window)."""
 
     def __init__(self, node: Node, boot: int, options: ReplicaOptions) -> None:
         self._node = node
@@ -70,16 +71,16 @@ class Proposals:
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
-        """Sequence number of the newest payload; equal to the last applied one when the window is empty."""
+        """Sequence number of the newest payload in flight or, if there is none, of the last one applied."""
         self._progress_ms = 0
         """When a payload was last proposed, resent or applied."""
         self._refused_ms = -1
-        """When Raft last refused a payload; the next attempt waits for a tick after it."""
+        """When Raft last refused a payload. No new attempt is made until the clock has advanced."""
         self.level = 0
         """Feature level of the batches that are made from now on (`kv.protocol.features`)."""
         self.batching = WriteBatching(options)
         self.wait = Wait.NOT
-        """How long the queued requests wait for more."""
+        """How long the queued requests wait for more requests to join their batch."""
 
     def add(self, request: Request) -> None:
         """Queue a request's writes for the next payload."""
@@ -89,7 +90,7 @@ class Proposals:
 
     @property
     def waiting(self) -> bool:
-        """Tell whether requests wait for a payload."""
+        """Tell whether requests are queued that are not yet in a payload."""
         return bool(self._queue)
 
     @property
@@ -107,7 +108,7 @@ class Proposals:
         node, window = self._node, self._window
         self.wait = Wait.NOT
         while self._queue and node.leader:
-            # An older term's payloads may still run: a newer one must not overtake them (rule P2).
+            # Payloads of an older term may still commit, and newer ones must not overtake them (rule P2).
             if window and (window[-1].term != node.term or self._window_bytes >= self._window_bytes_max):
                 return
             in_flight = sum(len(payload.requests) for payload in window)
@@ -119,7 +120,7 @@ class Proposals:
                 return
 
     def _propose_next(self, now_ms: int) -> bool:
-        """Propose one payload from the head of the queue. On failure, requeue it and return False."""
+        """Propose a payload from the head of the queue. If Raft refuses, requeue it and return False."""
         requests, commands, reads, askers = self._take()
         if not requests:
             return False
@@ -130,7 +131,8 @@ class Proposals:
         if askers:
             batch = SelectedBatch(node, self._boot, sequence, commands, askers)
         if not self._node.propose(data, term):
-            # Certainly not appended and not sent: the number is free again, the order is kept.
+            # The payload was neither appended nor sent, so its sequence number can be reused and its requests
+            # go back to the head of the queue.
             self._requeue(requests)
             self._refused_ms = now_ms
             return False
@@ -156,7 +158,7 @@ class Proposals:
             if requests and (size > bytes_max or len(commands) + len(request.commands) > commands_max):
                 break
             taken += 1
-            if request.replies is not None:  # its deadline passed while it waited
+            if request.replies is not None:  # the request timed out in the queue and was answered
                 stale += len(request.commands)
                 continue
             if request.reads:
@@ -181,7 +183,7 @@ class Proposals:
         return self._window[0] if self._window and self._window[0].data == data else None
 
     def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
-        """Remove applied payload `sequence` from the window; yield its open requests with their replies."""
+        """Retire the applied payload `sequence`; yield its unanswered requests with their replies."""
         if not self._window or self._window[0].batch.sequence != sequence:
             expected = self._window[0].batch.sequence if self._window else None
             raise InvariantError(f"own payload {sequence} ran while {expected} is the oldest in flight")
@@ -201,9 +203,9 @@ class Proposals:
             raise InvariantError(f"payload {sequence} has {start} answers due and {len(replies)} replies")
 
     def passed(self, last: int) -> Iterator[Request]:
-        """Take the payloads up to `last` off the window: they ran, and their replies are lost (rule P4).
+        """Retire the payloads up to sequence number `last`, which an installed snapshot covers (rule P4).
 
-        Yields their open requests.
+        Yields their unanswered requests: these have run, but their replies are lost.
         """
         window = self._window
         while window and window[0].batch.sequence <= last:
@@ -212,22 +214,23 @@ class Proposals:
             yield from [request for request in payload.requests if request.replies is None]
 
     def discard_dead(self, term: Term) -> bool:
-        """Discard the payloads of terms before `term`, an entry of which was just applied (rule P1).
+        """Discard the payloads of terms before `term`, now that an entry of `term` was applied (rule P1).
 
-        They can never commit, so their requests return to the head of the queue. Returns True if any were.
+        They can never commit, so their requests return to the head of the queue. Returns True if any payload
+        was discarded.
         """
         window = self._window
         if not window or window[0].term >= term:
             return False
         self._requeue([request for payload in window for request in payload.requests])
-        # The numbers of dead payloads are free: none of them has run and none of them can.
+        # Reuse the sequence numbers of the discarded payloads: none of them has run or ever will.
         self.sequence = window[0].batch.sequence - 1
         window.clear()
         self._window_bytes = 0
         return True
 
     def resend(self, now_ms: int) -> None:
-        """Hand the whole window to Raft again, in order (rule P3). The state machine skips what ran."""
+        """Resend all payloads in flight to the leader, in order (rule P3). Duplicates don't run twice."""
         self._progress_ms = now_ms
         node = self._node
         if self._window and node.leader != node.id and self._window[0].term == node.term:
@@ -253,7 +256,7 @@ class Proposals:
         return in_flight, _overdue(self._queue, now_ms)
 
     def everything(self) -> tuple[list[Request], list[Request]]:
-        """Return all open requests: those in flight, and those that wait (used when the node stops)."""
+        """Return the unanswered requests as (in flight, queued), for a node that stops or is removed."""
         in_flight = [request for payload in self._window for request in payload.requests]
         return [r for r in in_flight if r.replies is None], [r for r in self._queue if r.replies is None]
 

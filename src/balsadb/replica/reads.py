@@ -38,7 +38,7 @@ class ReadIndexBatch:
 
 
 class Reads:
-    """All reads of one node that have no answer yet."""
+    """This node's linearizable reads, from their arrival until their read index is applied."""
 
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
         self._node = node
@@ -46,7 +46,7 @@ class Reads:
         self._probe_ms, self._idle_probe_ms = options.probe_ms, options.idle_probe_ms
         self._waiting: list[Request] = []
         self._asked: dict[int, ReadIndexBatch] = {}
-        """ReadIndex requests in flight, by context, in the order sent."""
+        """ReadIndex requests in flight, keyed by their id (`context`), in the order sent."""
         self._confirmed: deque[tuple[Index, Term, ReadIndexBatch]] = deque()
         """Confirmed reads that wait for their index to be applied, as (index, leader's term, reads)."""
         self._context = 0
@@ -54,19 +54,19 @@ class Reads:
         """When the newest ReadIndex request was sent."""
         self._batching = ReadBatching(options)
         self.wait = Wait.NOT
-        """How long the queued reads wait for more."""
+        """How long the queued reads wait for more reads to share their ReadIndex request."""
         self.watched = False
-        """True if a READONLY read was served since the last ReadIndex request, so staleness matters."""
+        """True if a READONLY read arrived since the last ReadIndex request, so the next is sent sooner."""
         self._fresh_ms: int | None = None
         """Everything committed before this time has been applied here; None until the first confirmation."""
 
     def add(self, request: Request) -> None:
-        """Queue a read for the next ReadIndex request. It never joins one already sent (rule R3)."""
+        """Queue a read for the next ReadIndex request; it must not join one already sent (rule R3)."""
         self._waiting.append(request)
 
     @property
     def idle(self) -> bool:
-        """Tell whether no read waits for anything."""
+        """Tell whether no read is waiting for a read index, or for that index to be applied."""
         return next(self.everything(), None) is None
 
     @property
@@ -110,7 +110,7 @@ class Reads:
             self._waiting = requests
 
     def confirm(self, states: Iterable[ReadState]) -> None:
-        """Handle ReadIndex responses. An unknown context belongs to an abandoned request.
+        """Handle ReadIndex responses, ignoring those to abandoned requests.
 
         A response also confirms all older requests, since its index was taken after their reads began. So the
         reads of one connection never run out of order (rule P6).
@@ -127,7 +127,7 @@ class Reads:
                 self._batching.answered(len(batch.requests), len(self._waiting))
 
     def drop(self, contexts: Iterable[int]) -> None:
-        """Requeue the reads of lost ReadIndex requests, and of all sent after them (rule P6)."""
+        """Requeue the reads of lost ReadIndex requests, and of all later requests to keep order (rule P6)."""
         first = min((context for context in contexts if context in self._asked), default=None)
         if first is None:
             return
@@ -149,7 +149,7 @@ class Reads:
         self._waiting[:0] = back
 
     def runnable(self, applied: Index) -> list[Request]:
-        """Return the open requests that the applied state may answer, in the order confirmed."""
+        """Remove and return the unanswered reads whose read index is applied, in the order confirmed."""
         confirmed = self._confirmed
         requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
@@ -174,7 +174,7 @@ class Reads:
                 yield request
 
     def everything(self) -> Iterator[Request]:
-        """Yield all open requests."""
+        """Yield all unanswered reads."""
         groups = [batch.requests for _, _, batch in self._confirmed]
         groups += [batch.requests for batch in self._asked.values()]
         groups.append(self._waiting)

@@ -36,7 +36,10 @@ def unresolved(index: Index) -> ErrorReply:
 
 
 def too_new(holder: NodeId | None) -> ErrorReply:
-    """Return the error reply for a command above the cluster's feature level; `holder` is the old node."""
+    """Return the error reply for a command above the cluster's feature level.
+
+    `holder` is a member that may not support the command; None if all do and the level is about to rise.
+    """
     if holder is None:
         return ErrorReply(b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done")
     return ErrorReply(

@@ -32,9 +32,11 @@ from balsadb.replica.reports import Reports
 URGENT_TICKS: Final = 5
 """Ticks between reports while this process may not apply entries."""
 STAND_BACK_MS: Final = 1_000
-"""A node that still lags this long after an entry failed on a majority stops holding up the verdict."""
+"""If an entry has raised on a majority and this node has still not reached it after this long, this node
+gives up its permission to apply entries, so that the verdict need not wait for it."""
 DISPUTE_MS: Final = 3_000
-"""A checksum mismatch that lasts this long has no majority: an outvoted node would have reported sooner."""
+"""A checksum mismatch that lasts this long is taken to have no majority on either side. Otherwise the
+outvoted node would have reported its divergence by now."""
 
 
 class Repair:
@@ -58,29 +60,30 @@ class Repair:
         self._checkpoints = checkpoints
         self.reports = reports
         self.due = True
-        """True when there is something to review."""
+        """True if `review` must run, because a report or a peer's connection changed, or a report is due."""
         self.refusal: ErrorReply | None = None
         """The error reply for clients while the state is unusable and won't recover quickly."""
         self.donor: NodeId = NO_NODE
-        """The node that is asked for a snapshot."""
+        """The node from which this one is requesting a snapshot; `NO_NODE` if none."""
         self.dispute: Disputed | None = None
         """The current checksum mismatch, if no majority settles it."""
         self.applied_elsewhere: Index = 0
-        """The last entry that another process has applied, as far as is known."""
+        """The highest index that any peer has reported as applied."""
         self.held_snapshots: dict[NodeId, Index] = {}
-        """Snapshots withheld until this leader's state is confirmed, as follower -> minimum index."""
+        """Snapshots that this leader withholds while its own checksum is disputed, as follower -> minimum
+        index."""
         self._agreeing: list[NodeId] = []
-        """The nodes from which this one has diverged."""
+        """The nodes whose common checksum showed that this node has diverged."""
         self._leader = NO_NODE
         self._level = 0
         """The leader and the feature level as of the last review."""
         self._failure: tuple[Fault | None, int] = None, 0
         self._awaited: tuple[Index, int] = 0, 0
         self._difference_ms = -1
-        """When the checksum mismatch began; `_failure` and `_awaited` hold their own start times."""
+        """When the current checksum mismatch began; -1 if there is none."""
 
     def tick(self) -> None:
-        """Let one tick pass."""
+        """Schedule a review if an `ApplyReport` is due to be sent."""
         if not self._gate.is_open and self._node.core.now % URGENT_TICKS == 0:
             self.reports.wanted = True
         if self.reports.due:
@@ -93,7 +96,7 @@ class Repair:
         return self.due or self._gate.changed or is_new
 
     def review(self, effects: Effects, now_ms: int) -> None:
-        """Act on what this node and the others report."""
+        """Act on all nodes' `ApplyReport`s: detect divergence, arrange repairs and append verdicts."""
         node, gate = self._node, self._gate
         others = self.reports.current()
         self.applied_elsewhere = max([self.applied_elsewhere, *[one.reached for one in others.values()]])
@@ -105,7 +108,8 @@ class Repair:
         self._release_verdict(others, now_ms)
         if node.role is Role.LEADER:
             self._revise_appliers({**others, node.id: self.reports.own(self.donor)})
-            if self.donor and not node.transfer_leadership(self.donor):  # only a follower installs a snapshot
+            # Only a follower can install a snapshot, so a leader that needs one transfers leadership.
+            if self.donor and not node.transfer_leadership(self.donor):
                 node.transfer_leadership()
         effects.messages += self.reports.send(self.donor)
         self._leader, self._level = node.leader, self._machine.level
@@ -130,7 +134,8 @@ class Repair:
             index = min([checksums.first_difference(one) for one in agreeing if one in differing])
             self._agreeing, self.dispute = agreeing, None
             self._gate.diverge(index)
-            self._checkpoints.wanted = True  # so that the copy set aside holds the whole diverged state
+            # Checkpoint now, so that the copy kept in `diverged/` holds the whole diverged state.
+            self._checkpoints.wanted = True
             effects.incidents.append(Diverged(index, tuple(agreeing)))
         elif lasts and (self.dispute is None or self.dispute.others != tuple(sorted(differing))):
             index = min([checksums.first_difference(one) for one in differing])
@@ -143,7 +148,7 @@ class Repair:
         least = max(gate.reached, 0 if gate.fault is None else gate.fault.index)
         able = [one for one, report in others.items() if not report.diverged and report.applied >= least]
         if gate.diverged:
-            # Prefer a node of the agreeing majority; if they are gone, any that differs from this one.
+            # Prefer a node of the majority that outvoted this one; otherwise any whose checksum differs.
             able = [one for one in able if one in self._agreeing] or [one for one in able if one in differing]
             if self._checkpoints.durable_index < self._machine.applied_index:
                 able = []
@@ -152,7 +157,8 @@ class Repair:
         else:
             able = [one for one in able if one not in differing]
             if self.donor not in able:
-                # It may have skipped the command by a verdict that is not known here yet.
+                # Rule out nodes with a higher commit index: they may have skipped the command by a verdict
+                # that this node has not seen yet.
                 able = [one for one in able if others[one].commit <= node.commit_index]
         donor = self.donor if self.donor in able else min(able) if able else NO_NODE
         if donor != self.donor:
@@ -178,20 +184,23 @@ class Repair:
 
     @property
     def may_send_snapshots(self) -> bool:
-        """Tell whether this node's checksum is undisputed. A copy of its state would be a vote for it."""
+        """Tell whether this node's checksum is undisputed, or backed by a majority.
+
+        Otherwise it must not send snapshots: each copy of its state would add a vote for that checksum.
+        """
         return not self._gate.diverged and self._checksums.is_backed(self._node.id, self._node.core.halves)
 
     def send_snapshot(self, follower: NodeId, least: Index, effects: Effects) -> None:
-        """As leader, send `follower` a snapshot at index `least` or later, once that is allowed."""
+        """Send `follower` a snapshot at index `least` or later, deferring it while the state is disputed."""
         if not self.may_send_snapshots:
             self.held_snapshots[follower] = least
         elif self._checkpoints.durable_index >= least:
             effects.snapshots.append((follower, least))
         else:
-            self._checkpoints.wanted = True  # Raft will ask for the snapshot again
+            self._checkpoints.wanted = True  # no checkpoint is new enough; Raft will ask again
 
     def _donate(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
-        """Send a snapshot to the nodes that ask this one."""
+        """Send the snapshots that were withheld, and those that peers request from this node for repair."""
         may_send = self.may_send_snapshots
         if self._node.role is not Role.LEADER:
             self.held_snapshots.clear()
@@ -199,7 +208,8 @@ class Repair:
             self.send_snapshot(*self.held_snapshots.popitem(), effects)
         for one, report in others.items():
             least = max(report.reached, report.failed)
-            # A diverged node chose this donor by majority, or because the operator trusts it.
+            # A diverged node gets a snapshot despite a dispute: it chose this node as part of a majority, or
+            # because the operator trusts this node.
             if report.donor == self._node.id and (may_send or (report.diverged and not self._gate.diverged)):
                 if self._checkpoints.durable_index >= least:
                     effects.snapshots.append((one, least))
@@ -207,17 +217,17 @@ class Repair:
                     self._checkpoints.wanted = effects.again = True
 
     def _release_verdict(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
-        """Give up this node's admission while it lags or receives a snapshot, to unblock a verdict."""
+        """Give up the permission to apply entries if this node lags behind one that awaits a verdict."""
         failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms
         if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
             self._awaited = failed, now_ms
-            # The entry that has admitted it may not be here yet.
+            # Use the peers' commit index: the entry that granted the permission may not have arrived here.
             self._gate.give_up_admission(max([report.commit for report in others.values()]))
 
     def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:
-        """As leader, admit processes, end admissions and give verdicts (rule S9)."""
+        """As leader, append an `Appliers` entry to change who may apply, or to give a verdict (rule S9)."""
         node, gate = self._node, self._gate
         asking = {
             one: report
@@ -241,7 +251,8 @@ class Repair:
         members = node.configuration.everyone()
         forced = [one for one, report in reports.items() if report.forced and report.failed == failed]
         if self._gate.latest is None and self._machine.level < ROBUST:
-            return all(one in forced for one in members)  # another one may be too old to read a verdict
+            # Below feature level 4, a member without `--skip-entry` may be too old to read a verdict.
+            return all(one in forced for one in members)
         return (
             is_quorum_of(node.core.halves, forced)
             and all(one in reports or self.reports.is_silent(one) for one in members)

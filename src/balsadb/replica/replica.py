@@ -59,7 +59,8 @@ _LONG_WRITE: Final = RequestKind.LONG_WRITE
 _WAIT: Final = RequestKind.WAIT
 
 WAITING_MS: Final = 1_000
-"""A node still counts as having waiting clients for this long after the last one: most soon wait again."""
+"""A node still reports subscribers, tracking clients or blocked clients for this long after the last one is
+gone, because most clients soon block again."""
 READY_ROUNDS_MAX: Final = 16
 """Rounds of Raft `Ready` processing per turn, after which the replica yields to the event loop."""
 
@@ -79,7 +80,7 @@ class Replica:
         fresh_cluster_id: bytes = b"",
         log_bytes: int = 0,
     ) -> None:
-        """Put a server together.
+        """Build a replica from a Raft node and a state machine.
 
         `boot` counts the process starts on this data directory, and was incremented and synced beforehand
         (rule P2). `store_id` and `client_address` are this node's identity. `fresh_cluster_id` is 16 random
@@ -95,7 +96,7 @@ class Replica:
         self.now_ms = 0
         """Monotonic time of the current turn."""
         self.wall_ms = 0
-        """Wall clock of the current turn; only ever a hint for log time (rule S6)."""
+        """Wall clock of the current turn. Log time does not follow its jumps (rule S6)."""
         self.membership = Membership(node.id, node.settled_configuration, store_id, client_address)
         self._waiters = Waiters()
         self.requests = OpenRequests(self._waiters)
@@ -153,12 +154,12 @@ class Replica:
 
     @property
     def identities(self) -> dict[NodeId, tuple[bytes, str]]:
-        """(store id, client address) as each node said in its hello; the driver adds them."""
+        """Each node's (store id, client address). The driver adds those of peers, from their `Hello`."""
         return self.membership.identities
 
     @property
     def levels(self) -> dict[NodeId, int]:
-        """The highest feature level that each node supports; the driver adds the peers."""
+        """The highest feature level that each node supports. The driver adds those of peers."""
         return self._levels.by_node
 
     @property
@@ -168,12 +169,12 @@ class Replica:
 
     @property
     def outside(self) -> bool:
-        """Tell whether this node is no member: not yet, or not any more."""
+        """Tell whether this node is not a member: it has not joined yet, or was removed."""
         return self.membership.outside is not None
 
     @property
     def loading(self) -> bool:
-        """Tell whether what was known to be committed at start is still being replayed."""
+        """Tell whether the log is still being replayed up to the commit index found at startup."""
         return self._executor.loading
 
     @property
@@ -237,15 +238,15 @@ class Replica:
     # ---------------------------------------------------------------- requests
 
     def submit(self, request: Request, now_ms: int = 0) -> None:
-        """Take a request. It comes back, answered, in `Effects.finished` of this or a later turn.
+        """Accept a request. It is returned, answered, in `Effects.finished` of a later `turn` call.
 
-        `now_ms` is the arrival time, if that is after the last turn. Following a process pause, a deadline
-        counted from the last turn could already have passed.
+        `now_ms` is the arrival time, from which the deadline counts. The time of the last turn would not do:
+        after a process pause, the deadline could already have passed.
         """
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
         request.deadline_ms = self.now_ms + self._timeout_ms
-        # Rule B1: refused before anything else knows it, so certainly not applied.
+        # Rule B1: a request over the memory limit is refused before it is queued, so it never runs.
         refused = requests.held_bytes > 0 and requests.held_bytes + request.size > self._queued_bytes_max
         requests.held_bytes += request.size
         order.held_bytes += request.size
@@ -288,7 +289,7 @@ class Replica:
         elif request.kind is _WAIT:
             self._dispatch_wait(request)
         elif self._too_old:
-            requests.refuse(request, TOO_OLD)  # rule R4
+            requests.refuse(request, TOO_OLD)  # rule R4: the state is too stale for a READONLY read
         else:
             self._reads.watched = True
             self._executor.due.append(request)
@@ -312,7 +313,7 @@ class Replica:
         self._listened = wanted
 
     def track(self, wanted: bool) -> None:
-        """Choose whether changes are recorded for all keys, or only for keys that commands block on."""
+        """Turn on or off the recording of all changed keys, which CLIENT TRACKING needs."""
         self._observed.want(wanted, self._observed.following)
 
     def unblock(self, request: Request, refusal: ErrorReply | None = None) -> bool:
@@ -326,7 +327,7 @@ class Replica:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys that commands are blocked on, and of those whose deletion would unblock one."""
+        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
         return self._waiters.keys
 
     @property
@@ -335,7 +336,10 @@ class Replica:
         return len(self._waiters) + len(self.durability)
 
     def _move_backlogs(self) -> None:
-        """Dispatch what waited for a change of kind; a loop and not a recursion, for long backlogs."""
+        """Dispatch the requests that waited for earlier ones of another kind on their connection.
+
+        This loops instead of recursing, since a connection may have many such requests.
+        """
         ready_backlogs = self.requests.ready_backlogs
         while ready_backlogs:
             order = ready_backlogs.popleft()
@@ -346,14 +350,14 @@ class Replica:
     # ------------------------------------------------------- input from outside
 
     def step(self, message: Message) -> None:
-        """Take a message of another node. Raises ProtocolError at a malformed one, which changed nothing."""
+        """Handle a peer's message. Raises ProtocolError, changing nothing, if it is malformed."""
         if type(message) is ApplyReport:
             self.repair.due |= self.repair.reports.take(message)
         else:
             self.node.step(message, self.wall_ms, self.now_ms)
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
-        """Update both clocks before messages are processed.
+        """Update the monotonic and wall clocks before messages are processed.
 
         A peer's clock is compared with ours on receipt. After a process pause, the stale time of the last
         turn would make the peer's clock look fast.
@@ -390,7 +394,10 @@ class Replica:
         self.node.snapshot_ended(follower, index)
 
     def transfer(self, to: NodeId = NO_NODE) -> NodeId:
-        """Transfer leadership to `to`, or to the best follower. Return the target's id, or `NO_NODE`."""
+        """Transfer leadership to `to`, by default the most up-to-date voter.
+
+        Returns the target's id, or `NO_NODE` if no transfer was started.
+        """
         return self.node.transfer_leadership(to)
 
     def begin_install(self, index: Index) -> bool:
@@ -406,12 +413,11 @@ class Replica:
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
 
-        False: ignored, because this node has applied as much meanwhile.
         """
         return self._executor.install(base, metadata, sessions)
 
     def peer_up(self, peer: NodeId) -> None:
-        """Note that messages can reach `peer` again; what it may have missed is sent again (rule P3)."""
+        """Note that `peer` is reachable again, and resend what it may have missed (rule P3)."""
         self.node.peer_up(peer)
         self.repair.reports.wanted = self.repair.due = True
         if peer == self.node.leader:
@@ -424,13 +430,14 @@ class Replica:
         self.repair.due = True
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
-        """Let one tick pass: elections and heartbeats, overdue requests, bindings of members."""
+        """Advance one tick: run Raft's timers, time out requests, and propose internal entries."""
         self.now_ms, self.wall_ms = now_ms, wall_ms
         node, requests = self.node, self.requests
         is_usable = self._executor.is_usable
         if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
-            self._checkpoints.wanted = True  # after a restart, the election precedes log replay
+            # Checkpoint the new clock offset: after a restart, a leader needs it before the log is replayed.
+            self._checkpoints.wanted = True
         if self._listened or self._observed.tracking or len(self._waiters):
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
@@ -461,7 +468,7 @@ class Replica:
             self._leave_slow_disk()
 
     def _refuse_all(self) -> None:
-        """Refuse all requests: a removed node gets no entries any more (rule P5)."""
+        """Answer all pending requests, because this node was removed and gets no more entries (rule P5)."""
         requests, executor = self.requests, self._executor
         refusal = self.membership.leave()
         executor.missed = True
@@ -486,7 +493,7 @@ class Replica:
             self.node.transfer_leadership(max(ahead, key=lambda peer: (ahead[peer], -peer)))
 
     def stop(self) -> list[Request]:
-        """Answer everything that is open, because the node stops; returns the finished requests."""
+        """Answer all pending requests because the node is stopping, and return the answered requests."""
         requests = self.requests
         for request, reply in [*self._changes.everything(), *self.durability.everything()]:
             requests.finish(request, [reply])
@@ -508,9 +515,9 @@ class Replica:
     # ----------------------------------------------------------------- the turn
 
     def turn(self, now_ms: int, wall_ms: int, disk_idle: bool) -> Effects:
-        """Do all that can be done now.
+        """Run one turn: propose, apply and answer what is possible now, and return the I/O to perform.
 
-        `disk_idle` is False while a write is in flight; then no new one is returned and work collects.
+        `disk_idle` is False while a log write is in flight; new entries then accumulate for the next write.
         Raises InvariantError or LocalFault when the node must stop.
         """
         self.now_ms, self.wall_ms = now_ms, wall_ms
@@ -529,13 +536,14 @@ class Replica:
                     executor.apply(effects, now_ms)
             elif self._checkpoints.urgent:
                 executor.freeze(effects)
-            if machine.applied_index > before:  # reads may have been confirmed while entries had to wait
+            if machine.applied_index > before:  # the new entries may have made confirmed reads runnable
                 executor.due.extend(reads.runnable(machine.applied_index))
             if executor.due:
                 executor.answer_reads(effects, now_ms)
             take_committed = not (executor.handed or executor.installing or node.stateless)
             if not node.has_ready(disk_idle, take_committed):
-                # Commands queued while a payload was in flight may get no other turn to be proposed in.
+                # A payload may just have been applied. Loop again to propose the commands that queued behind
+                # it, since no other event may trigger a turn for them.
                 may_leave = self._proposals.waiting and machine.applied_index > before
                 if not (requests.ready_backlogs or may_leave or self.repair.has_work):
                     break
@@ -566,7 +574,7 @@ class Replica:
 
     @property
     def _may_apply_later(self) -> bool:
-        """Tell whether this is a follower none of whose clients waits for an entry to be applied."""
+        """Tell whether this node is a follower with no client that waits for an entry to be applied."""
         return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
 
     def _recover(self, effects: Effects) -> None:
@@ -647,7 +655,7 @@ class Replica:
 
     @property
     def checkpoint_near(self) -> bool:
-        """Tell whether the checkpoint that is being written should be done soon (`Checkpoints.near`)."""
+        """Tell whether the next checkpoint is at least halfway to its trigger (`Checkpoints.near`)."""
         return self._checkpoints.near
 
     @property

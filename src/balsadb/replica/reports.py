@@ -45,7 +45,7 @@ class Reports:
         self._applied = machine.applied_index
         """The applied index in the last report."""
         self._said: tuple[int, ...] = ()
-        """The fields of the last report whose change triggers a new one."""
+        """The fields of the last report sent that trigger a new report when they change."""
         self.wanted = False
         """True to send a report even if nothing is new, since the last one may have been lost."""
         self._newest: dict[NodeId, ApplyReport] = {}
@@ -53,7 +53,7 @@ class Reports:
         """The tick at which each peer's newest report arrived."""
 
     def take(self, report: ApplyReport) -> bool:
-        """Take a report; tell whether it should be acted on before the next regular review."""
+        """Store a peer's `ApplyReport`; return True if it has news that must be acted on at once."""
         source, known = report.source, self._newest.get(report.source)
         if source in self._node.gone or (
             known is not None and (report.boot, report.sequence) <= (known.boot, known.sequence)
@@ -72,7 +72,7 @@ class Reports:
         self._heard[peer] = -SILENT_TICKS
 
     def is_silent(self, node: NodeId) -> bool:
-        """Tell whether a node may be dead. Right after startup, no peer counts as silent yet."""
+        """Tell whether a node has not reported lately or has disconnected. False right after startup."""
         return node != self._node.id and self._node.core.now - self._heard.get(node, 0) >= SILENT_TICKS
 
     def current(self) -> dict[NodeId, ApplyReport]:
@@ -114,7 +114,7 @@ class Reports:
         )
 
     def send(self, donor: NodeId) -> list[Message]:
-        """Return a report for each node that supports them, if one is due or something has changed."""
+        """Return the `ApplyReport`s to send, one per peer that supports them; empty if none is due."""
         node, summary = self._node, _summary(self.own(donor))
         if node.removed or (summary == self._said and not self.due):
             self.wanted = False

@@ -1,4 +1,4 @@
-"""What clients ask for, and the order within one connection (rule P6).
+"""Client requests, and the order in which those of one connection take effect (rule P6).
 
 A `Request` is a run of pipelined commands from one connection: either reads alone, or writes with the reads
 between them. A `ConnectionOrder` lets a connection's requests of the same kind overlap, since writes keep
@@ -77,15 +77,17 @@ class Request:
         self.order = order
         self.kind = kind
         self.commands = commands
-        """For a WRITE, the commands for the log (flat, see `kv.protocol.batch`); otherwise the reads."""
+        """For a WRITE, the commands to log (as a flat list, see `kv.protocol.batch`); otherwise all
+        commands."""
         self.reads = reads
         """For a WRITE, the interleaved reads as (position in `commands`, command), ascending."""
         self.answers = answers
-        """Number of replies, not counting `literals`. A transaction has one."""
+        """Number of replies that the replica must produce: one per command or transaction, not counting the
+        precomputed `literals`."""
         self.size = size
         """Bytes of all arguments."""
         self.asker: tuple[bytes, int, int] | None = None
-        """For a WRITE, the caller as (user name, index of the user's creation, database).
+        """For a WRITE, the caller as (user name, log index at which the user was created, database).
 
         None means user `default` in database 0 (rule S7).
         """
@@ -94,29 +96,31 @@ class Request:
         self.costly = False
         """For a read: True if it scans many keys, so that the node yields to other clients after it."""
         self.scripts = False
-        """True when there may be scripts among the commands, which may take long."""
+        """True if the commands may include a script, which could take long."""
         self.waits = False
         """True if the request is a single blocking command."""
         self.leaving = False
         """True if the client has disconnected or half-closed, in which case the command does not block."""
         self.literals: list[tuple[int, bytes]] | None = None
-        """Replies known beforehand: (number of other replies before it, encoded reply), ascending."""
+        """Replies that the connection has already computed, as (number of `replies` that come before it,
+        encoded reply), ascending."""
         self.context: Any = None
-        """Opaque data of the driver."""
+        """Opaque data that the driver attaches to the request."""
         self.tracker: Any = None
         """Opaque data of the driver, for a client with CLIENT TRACKING on."""
         self.seen_index = 0
         """The request's reads reflect all changes up to this log index."""
         self.seen_keys: Sequence[bytes] = ()
-        """The keys that its scripts have read; recorded only while clients track keys."""
+        """The keys that the request's scripts have read; recorded only while CLIENT TRACKING is in use."""
         self.clock_ms = 0
-        """For a read, the leader's clock at confirmation, against which TTL counts (rule S6); 0: unknown."""
+        """For a read, the leader's log time when it confirmed the read, from which TTLs are computed (rule
+        S6); 0 if unknown."""
         self.deadline_ms = 0
         """Monotonic time at which an answer is due, set on submission."""
         self.sent = False
-        """True once it was proposed to Raft, so that its outcome may be unknown."""
+        """True once the request was proposed to Raft, after which it may have been applied."""
         self.replies: list[Reply] | None = None
-        """The answer; None while there is none. Never changed again once set."""
+        """The replies; None until the request is answered, and never changed afterwards."""
 
 
 class ConnectionOrder:
@@ -127,15 +131,17 @@ class ConnectionOrder:
     def __init__(self, owner: Any = None) -> None:
         self.owner = owner
         self.kind = RequestKind.READ
-        """Kind of the requests in flight, where `in_flight` is not 0."""
+        """Kind of the requests in flight; meaningless while `in_flight` is 0."""
         self.in_flight = 0
-        """Requests dispatched and not answered."""
+        """Number of this connection's requests that are dispatched and not yet answered."""
         self.backlog: deque[Request] = deque()
-        """Requests that wait for those of another kind to finish. The connection bounds it by not reading."""
+        """Requests that wait for earlier ones of another kind to finish. The connection limits this queue by
+        pausing reads from its socket."""
         self.held_bytes = 0
         """Bytes of all requests of this connection that have no answer yet."""
         self.answered = 0
-        """Sequence number of the payload that answered its last write; 0 once it has sent another."""
+        """Sequence number of the batch for which `ClientBatching` awaits this connection's next write; reset
+        to 0 when that write arrives."""
         self.written = 0
         """Log index of this connection's newest acknowledged write."""
 

@@ -1,8 +1,8 @@
 """Logs, before they run, the entries that may have crashed the previous process.
 
 A node killed by the OOM killer can't report which entry it was applying. After the restart, that entry is
-among the first that no process is known to have applied. If it kills the node again, the last line of the
-event log names it.
+among the first entries that no process is known to have applied. If it kills the node again, the last line of
+the event log names it.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.incidents import Suspect
 
 SUSPECTS_MAX: Final = 256
-"""Maximum number of suspect entries after the stored commit index."""
+"""At most this many entries after the stored commit index are suspected of having crashed the node."""
 
 
 class Suspects:
-    """The range of suspect entries after one startup."""
+    """The range of entries that may have crashed the previous process."""
 
     def __init__(self, node: Node) -> None:
         self._first = node.commit_index + 1
@@ -26,15 +26,15 @@ class Suspects:
         self._named: Index = 0
 
     def clear_up_to(self, index: Index) -> None:
-        """Note that some process has applied the entries up to an index."""
+        """Stop suspecting the entries up to `index`, because some process has applied them."""
         self._first = max(self._first, index + 1)
 
     def has(self, index: Index) -> bool:
-        """Tell whether the entry at `index` is suspect."""
+        """Tell whether the entry at `index` may have crashed the previous process."""
         return self._first <= index <= self._last
 
     def before(self, entry: Entry) -> Suspect | None:
-        """Return the incident to log before `entry` runs, or None if there is none or it was logged."""
+        """Return the `Suspect` event to log before `entry` runs; None if there is nothing new to log."""
         index = entry.index if self.has(entry.index) and entry.kind is EntryKind.COMMANDS else 0
         if index == self._named:
             return None

@@ -21,9 +21,9 @@ class Touched:
         self.key = key
         """The key, or None if all keys are invalidated."""
         self.index = index
-        """Index of the entry. A client that read the key after it was applied has seen the change."""
+        """Index of the entry that changed the key. A read at this index or later has seen the change."""
         self.writer = writer
-        """The local connection that changed the key, if no other did in the same entry."""
+        """The local connection that changed the key; None unless it was the only writer in that entry."""
 
 
 def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[Touched]:

@@ -40,7 +40,7 @@ class WaitCommands:
         return int(self._node.durable_index >= index), self._node.others_with(index)
 
     def count(self, argv: Command, index: Index) -> Reply:
-        """Return the reply without blocking, as inside a transaction."""
+        """Return the WAIT or WAITAOF reply for log index `index` without blocking, as in a transaction."""
         return self._reply(Copies(argv), *self.copies(index))
 
     def _reply_if_satisfied(self, wanted: Copies, index: Index) -> Reply:

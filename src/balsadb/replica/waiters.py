@@ -1,8 +1,8 @@
 """The registry of blocked commands, such as BLPOP, by key and by timeout.
 
-Only this node knows its blocked commands. A command enters the log only when it may find something: on
-arrival, and after an entry has changed one of its keys. So a blocked client costs no entries, a new leader
-has nothing to take over, and no element is handed to a client that has disconnected.
+Only this node knows its blocked commands. A command enters the log only when it may find data: on arrival,
+and after an entry has changed one of its keys. So a blocked client costs no entries, a new leader has nothing
+to take over, and no element is handed to a client that has disconnected.
 
 Commands blocked on the same key are served in arrival order. A command keeps its position during a retry.
 """
@@ -22,7 +22,8 @@ from balsadb.replica.request import Request
 FOREVER: Final = 2**62
 """The deadline of a wait without a timeout."""
 SPARE_TIMES: Final = 64
-"""Stale timeouts are purged once the heap exceeds twice the number of blocked commands by this many."""
+"""The timeout heap is purged of finished commands once its size exceeds twice the number of blocked commands
+plus this."""
 
 
 class Waiter:
@@ -34,7 +35,7 @@ class Waiter:
         self, number: int, request: Request, awaited: BlockedOn, reply: Blocked, until_ms: int
     ) -> None:
         self.number = number
-        """Arrival order."""
+        """A serial number that orders the blocked commands by arrival."""
         self.request = request
         self.awaited = awaited
         self.names: list[bytes] = []
@@ -69,7 +70,7 @@ class Waiters:
 
     @property
     def keys(self) -> tuple[int, int]:
-        """The number of keys that commands are blocked on, and of those whose deletion would unblock one."""
+        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
         if not self._needing:
             return len(self.by_name), 0
         needed = [any(one.awaited.needed for one in waiters.values()) for waiters in self.by_name.values()]
@@ -119,9 +120,9 @@ class Waiters:
         ]
 
     def rename(self, names_of: Callable[[BlockedOn], list[bytes]]) -> None:
-        """Rebuild the index after the storage keys of the awaited keys have changed."""
+        """Rebuild `by_name` after the mapping from keys to storage keys has changed, as by FLUSHDB."""
         self.by_name.clear()
-        for waiter in self._by_request.values():  # in the order of coming
+        for waiter in self._by_request.values():  # in arrival order
             self._enter(waiter, names_of(waiter.awaited))
 
     def _keep_time(self, waiter: Waiter) -> None:
@@ -148,7 +149,7 @@ class Waiters:
         return found
 
     def overdue(self, now_ms: int) -> list[tuple[Request, Blocked]]:
-        """Remove the timed-out commands, except those being retried; return them with their last results."""
+        """Remove the timed-out commands that are not being retried; return each with its last result."""
         found: list[tuple[Request, Blocked]] = []
         later: list[Waiter] = []
         while self._until and self._until[0][0] <= now_ms:

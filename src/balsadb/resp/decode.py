@@ -1,8 +1,8 @@
 """The client side of RESP: encodes commands and parses replies.
 
-A server is trusted with the data but not with our memory. The lengths in a reply's headers are checked
-against limits before anything is buffered, and nesting uses an explicit stack, not recursion (bad input 38).
-Anything that is not RESP raises `ProtocolError`, after which the connection is unusable.
+A faulty server must not be able to exhaust the client's memory. The lengths in a reply's headers are checked
+against limits before anything is buffered, and nesting uses an explicit stack, not recursion (bad input 38 in
+docs/bad-inputs.md). Anything that is not RESP raises `ProtocolError`, after which the connection is unusable.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
 
 BULK_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of one string in a reply: well above the largest value."""
+"""Maximum size of one bulk string in a reply; well above the largest value that can be stored."""
 REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Bytes of all strings of one reply."""
+"""Maximum total size of the bulk strings in one reply."""
 REPLY_VALUES_MAX: Final = 1_048_576
-"""Values in one reply, at all depths together."""
+"""Maximum number of elements in one reply, summed over all nested aggregates."""
 DEPTH_MAX: Final = 32
 """Maximum nesting depth of aggregates; no command's reply comes near it."""
 LINE_BYTES_MAX: Final = 64 * 1024
-"""Bytes of a simple string, error or header, without its line end."""
+"""Maximum length of a simple string, error or header line, without its CRLF."""
 
 _WINDOW_BYTES: Final = 64 * 1024
 """Maximum bytes that the fast path splits into lines at once."""
@@ -47,7 +47,7 @@ def encode_command(argv: Sequence[bytes]) -> bytes:
 
 
 class _Aggregate:
-    """An array, set or map whose elements are not all there yet."""
+    """An array, set or map whose elements have not all been parsed yet."""
 
     __slots__ = ("is_map", "items", "left")
 
@@ -63,10 +63,10 @@ class _Aggregate:
 
 
 class ReplyParser:
-    """Parses the replies of one connection. `feed` returns those that a piece of input completes.
+    """Parses the replies of one connection, from input that may be split anywhere.
 
     Error replies are `ErrorReply` values, null arrays are None, sets are lists. Push messages and attributes
-    are refused: our servers send none, and taking one for a reply would shift all later answers.
+    raise ProtocolError: mistaking one for a reply would match all later replies to the wrong commands.
     """
 
     __slots__ = ("_bulk_bytes_max", "_bulk_kind", "_bulk_left", "_bytes", "_claimed", "_held", "_stack")
@@ -83,13 +83,13 @@ class ReplyParser:
         self._stack: list[_Aggregate] = []
         """Unfinished aggregates, outermost first."""
         self._claimed = 0
-        """Values that the headers of the unfinished reply have claimed."""
+        """Total number of elements declared by the aggregate headers of the unfinished reply."""
         self._bytes = 0
-        """Bytes of bulk strings that the headers of the unfinished reply have claimed."""
+        """Total length declared by the bulk string headers of the unfinished reply."""
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes of an unfinished reply; greater than 0 exactly while one is unfinished."""
+        """Approximate bytes received of the unfinished reply; 0 if and only if no reply is unfinished."""
         if self._bulk_left:
             return self._bytes + CRLF_BYTES - self._bulk_left + len(self._stack) + 1
         return self._bytes + len(self._held) + len(self._stack)
@@ -109,7 +109,7 @@ class ReplyParser:
         return replies
 
     def _step(self, data: bytes, position: int, replies: list[Reply]) -> int:
-        """Take one line or string, or what there is of it; return the position after it."""
+        """Consume one line or bulk string, or as much of it as `data` has; return the next position."""
         if self._bulk_left:
             return self._take_bulk(data, position, replies)
         held = self._held
@@ -126,7 +126,7 @@ class ReplyParser:
             else:
                 cut -= position
         if cut < 0:
-            if held.startswith(b"\x15\x03"):  # an alert of TLS
+            if held.startswith(b"\x15\x03"):  # the start of a TLS alert record
                 raise ProtocolError("the server speaks TLS, and this client does not")
             if len(held) >= LINE_BYTES_MAX + CRLF_BYTES:
                 raise ProtocolError("a line of a reply is too long")
@@ -205,7 +205,7 @@ class ReplyParser:
             self._deliver(aggregate.finished(), replies)
 
     def _deliver(self, value: Reply, replies: list[Reply]) -> None:
-        """Put a finished value where it belongs; that may finish the aggregates around it."""
+        """Add a parsed value to the innermost open aggregate, or to `replies` if it completes a reply."""
         stack = self._stack
         while stack:
             innermost = stack[-1]
@@ -228,8 +228,7 @@ def _whole(line: bytes, text: bytes) -> int:
 def _parse_lines(window: bytes, replies: list[Reply]) -> int:
     """Fast path: parse simple replies from the start of `window`, and return the bytes consumed.
 
-    The window is split at every CRLF. A line that is exactly the bulk header for the next line's length forms
-    a bulk string with that line.
+    The window is split at every CRLF. A `$n` line followed by a line of exactly n bytes is a bulk string.
     """
     lines = window.split(b"\r\n")
     last = len(lines) - 1

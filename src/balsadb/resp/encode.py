@@ -1,4 +1,4 @@
-"""Replies out: a reply value becomes the bytes of RESP2 or RESP3."""
+"""Encodes reply values as RESP2 or RESP3."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.util.doubles import shortest
 
-_OK: Final = OK  # an imported name is looked up each time, compiled or not
+_OK: Final = OK  # a local alias saves a lookup per use, even under mypyc
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 """Replaces CR and LF with spaces, as Redis does, so that a message can't end its line and forge a reply."""
 _KEPT: Final = 1_024
-"""Headers and integers below this are precomputed, since formatting costs more than the rest of a reply."""
+"""Bulk headers and integer replies for numbers below this are precomputed, because formatting the number is
+the most expensive part of encoding."""
 _HEADS: Final = [b"$%d\r\n" % size for size in range(_KEPT)]
 _INTEGERS: Final = [b":%d\r\n" % number for number in range(_KEPT)]
 
@@ -35,7 +36,7 @@ def _head(size: int) -> bytes:
 
 
 def encode_reply(reply: Reply, resp3: bool) -> bytes:
-    """Encode one reply for a connection that speaks RESP3, or else RESP2."""
+    """Encode one reply, as RESP3 if `resp3` is true and as RESP2 otherwise."""
     if type(reply) is bytes:
         return b"$%d\r\n%b\r\n" % (len(reply), reply)
     if reply is _OK:
@@ -57,7 +58,7 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes]) -> None:
         case list():
             parts.append(b"*%d\r\n" % len(reply))
             for item in reply:
-                if type(item) is bytes:  # the common case, inlined
+                if type(item) is bytes:  # inline the common case, a bulk string
                     parts.append(_head(len(item)))
                     parts.append(item)
                     parts.append(b"\r\n")

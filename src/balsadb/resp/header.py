@@ -6,19 +6,20 @@ import re
 from typing import Final
 
 HEADERS: Final = [b"$%d" % length for length in range(8192 + 1)]
-"""The header line of a bulk string, by its length. For longer strings copying dominates any parsing."""
+"""The `$n` header line of each bulk string length up to 8 KiB, indexed by length. For longer strings, copying
+costs far more than parsing the header."""
 
 CRLF_BYTES: Final = 2
 """Bytes of a line end."""
 
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
-"""The only forms of a number that Redis takes; int() would also take `+5`, ` 5`, `05`, `-0` and `1_0`."""
+"""The integer syntax that Redis accepts. `int()` would also accept `+5`, ` 5`, `05`, `-0` and `1_0`."""
 _INT64_MIN: Final = -(2**63)
 _INT64_MAX: Final = 2**63 - 1
 
 
 def parse_number(text: bytes) -> int | None:
-    """Read a decimal 64-bit number as strictly as Redis does; None when it is not one."""
+    """Parse a signed 64-bit decimal integer as strictly as Redis does; None if `text` is not one."""
     if _NUMBER.fullmatch(text) is None:
         return None
     value = int(text)

@@ -1,7 +1,7 @@
 """Inline commands: one line of space-separated arguments, quoted as in a Redis configuration file.
 
 Inside double quotes a backslash starts an escape (`\\n \\r \\t \\a \\b`, `\\xHH`, or the next character
-itself); inside single quotes only `\\'` is one. A closing quote must end the argument.
+itself); inside single quotes only `\\'` is an escape. A closing quote must end the argument.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def split_arguments(line: bytes) -> list[bytes] | None:
 
 
 def _argument(line: bytes, position: int) -> tuple[bytes | None, int]:
-    """Read one argument. It may start unquoted and continue in quotes, whose end also ends it."""
+    """Parse one argument. It may start unquoted and continue in quotes; a closing quote ends it."""
     argument = b""
     plain = _PLAIN.match(line, position)
     if plain is not None:

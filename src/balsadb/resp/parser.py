@@ -4,16 +4,18 @@ It has two paths.
 
 * **The fast path** takes headers and arguments that are complete, well-formed and within the limits. It reads
   a header's digits and skips over the argument, so its time does not depend on the value's content. At
-  anything else (an inline command, a partial argument, malformed input) it stops without deciding anything.
-* **The slow path** takes one line or argument from there, buffers partial input, and produces all of Redis'
+  anything else (an inline command, a partial argument, malformed input) it stops and leaves that input to the
+  slow path.
+* **The slow path** takes one line or argument at a time, buffers partial input, and produces all of Redis'
   protocol errors.
 
-Why not hiredis, although it is in C: it parses *replies*. It allocates what an array header claims before a
-single element has come, at any depth, and takes simple strings, numbers, maps and nested arrays for
-arguments. The checks that make it strict cost more than it saves.
+hiredis is not used, although it is written in C, because it is a parser for *replies*. It allocates the
+declared length of an array before any element arrives, and would accept simple strings, numbers, maps and
+nested arrays as arguments. The checks needed to make it strict cost more time than it saves.
 
 The limits ensure that a client can make the server buffer at most `command_bytes_max` plus one read, and that
-each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15).
+each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15 in
+docs/bad-inputs.md).
 """
 
 from __future__ import annotations
@@ -26,18 +28,20 @@ from balsadb.resp.inline import split_arguments
 from balsadb.util.pieces import Pieces
 
 ARGUMENTS_MAX: Final = 65_536
-"""Arguments of one command. Redis allows 2^31; no sane client sends that many."""
+"""Maximum number of arguments of one command. Redis allows 2^31."""
 BULK_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of one argument: the largest value. Each is copied into the log, the WAL and to every peer."""
+"""Maximum size of one argument, and so of a value. It is low because each value is copied into the log, the
+WAL and to every peer."""
 COMMAND_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Bytes of all arguments of one command together."""
+"""Maximum total size of the arguments of one command."""
 LINE_BYTES_MAX: Final = 64 * 1024
-"""Bytes of a header or of an inline command without its line end, as in Redis."""
+"""Maximum length of a header line or an inline command, without its line ending, as in Redis."""
 
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
 """Blank lines and empty arrays, which are ignored.
 
-They are skipped in one match, because one read may hold 250,000 of them and no per-command limit counts them.
+They are skipped in one regex match, because one socket read may hold 250,000 of them and no per-command limit
+counts them.
 """
 _ASTERISK: Final = 0x2A
 _DOLLAR: Final = 0x24
@@ -46,7 +50,8 @@ _NINE: Final = 0x39
 _CR: Final = 0x0D
 _LF: Final = 0x0A
 _ATTACKS: Final = (b"post", b"host:")
-"""How the lines of an HTTP request start, to detect cross-protocol attacks by a browser (bad input 24)."""
+"""First words of lines in an HTTP request, by which a browser's cross-protocol attack is detected (bad input
+24 in docs/bad-inputs.md)."""
 
 
 class CommandParser:
@@ -83,7 +88,7 @@ class CommandParser:
         self.at_boundary = True
         """True between commands, when no partial input is buffered and there is no error."""
         self._argv: list[bytes] = []
-        """Arguments of the unfinished command that are complete."""
+        """The arguments received in full so far for the unfinished command."""
         self._arguments_left = 0
         """Arguments that the unfinished command still needs; 0 at a command boundary."""
         self.bulk_left = 0
@@ -95,13 +100,13 @@ class CommandParser:
         self._size = 0
         """Total declared length of the unfinished command's arguments, including the current one."""
         self.error: bytes | None = None
-        """Why the connection must be closed (the text after `-ERR `); nothing is parsed any more."""
+        """The protocol error (the text after `-ERR `) that ended parsing; None if there is none."""
         self.hostile = False
         """True if the client speaks HTTP, in which case it gets no reply."""
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes held of an unfinished command; greater than 0 exactly while one is unfinished."""
+        """Bytes buffered for the unfinished command; 0 if and only if no command is unfinished."""
         unfinished = self._arguments_left > 0 or self.bulk_left > 0
         begun = 0 if self._begun is None else self._begun.length
         return sum(map(len, self._argv)) + begun + len(self._held) + unfinished
@@ -149,14 +154,14 @@ class CommandParser:
     # ------------------------------------------------------------------- the fast path
 
     def _take_whole(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
-        """Take headers and arguments as long as they are whole and allowed; return where that ends."""
+        """Parse headers and arguments while they are complete and within limits; return the end position."""
         end, argv, left, size = len(data), self._argv, self._arguments_left, self._size
         while position + 3 < end and data[position] == (_DOLLAR if left else _ASTERISK):
             at = position + 2
             number, byte = data[at - 1] - _ZERO, data[at]
             if not 0 <= number <= 9:
                 break
-            # Read more digits, unless the first is 0 or the number exceeds what is left of `data`.
+            # Read more digits, unless the first digit is 0 or the number exceeds the bytes left in `data`.
             while _ZERO <= byte <= _NINE and 0 < number < end - at - 2:
                 number, at = 10 * number + byte - _ZERO, at + 1
                 byte = data[at]
@@ -181,7 +186,7 @@ class CommandParser:
     # ------------------------------------------------------------------ the slow path
 
     def _take_next(self, data: bytes, position: int, commands: list[list[bytes]]) -> int:
-        """Take the next line or argument, or what the piece has of it; return where that ends."""
+        """Parse the next line or argument, or as much of it as `data` has; return the next position."""
         if self.bulk_left:
             position = self._take_bulk(data, position)
             self._maybe_finish(commands)
@@ -199,8 +204,8 @@ class CommandParser:
             begin = position
             line, position = self._take_line(data, begin, b"\n", b"too big inline request")
             if data.find(b"\0", begin, position) >= 0:
-                # Redis' search for the line end stops at a NUL, so such a line grows until it is too
-                # big. It can't become anything else: say so at once (bad inputs 11, 25).
+                # Redis' search for the line ending stops at a NUL, so a line with one can only end in this
+                # error. Report it at once (bad inputs 11, 25 in docs/bad-inputs.md).
                 self._fail(b"too big inline request")
             elif line is not None:
                 self._inline(line, commands)
@@ -268,7 +273,7 @@ class CommandParser:
         self.bulk_left = length + CRLF_BYTES
 
     def _take_bulk(self, data: bytes, position: int) -> int:
-        """Take what `data` has of the current argument. As in Redis, its CRLF is not checked."""
+        """Consume as much of the current argument as `data` has. As in Redis, the CRLF is not checked."""
         left = self.bulk_left
         stop = position + left
         begun = self._begun
@@ -291,7 +296,7 @@ class CommandParser:
         return stop
 
     def _inline(self, line: bytes, commands: list[list[bytes]]) -> None:
-        argv = split_arguments(line)  # a CR before the LF is a blank like any other
+        argv = split_arguments(line)  # a CR before the LF counts as whitespace
         if argv is None:
             self._fail(b"unbalanced quotes in request")
         elif argv and argv[0].lower() in _ATTACKS:
@@ -302,7 +307,10 @@ class CommandParser:
 
 
 def _printable(line: bytes) -> bytes:
-    """Return the first character for an error text: a line end as a blank, as in Redis, others as a dot."""
+    """Return the first byte of `line` for an error message, replacing it if it is not printable.
+
+    A line ending becomes a space, as in Redis, and any other unprintable byte a dot.
+    """
     first = line[:1]
     if first in (b"", b"\r", b"\n"):
         return b" "

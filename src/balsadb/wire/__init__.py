@@ -5,10 +5,10 @@ listener answers `Welcome`, or `Refused` with a reason, and sends nothing more. 
 sends frames of Raft messages until the connection closes. With a shared secret, both sides also prove during
 the handshake that they know it (`proof.py`).
 
-Each frame has a length, a checksum, a group and a type. Its body is MessagePack, which msgspec decodes
-straight into the types of `raft/messages.py`. The length is checked before anything is buffered (4 KiB before
-the hello, 72 MiB after), the checksum before decoding, and types and ranges while decoding. So a port
-scanner, a browser, a wrong version or a faulty network card costs one connection and nothing else.
+Each frame has a length, a checksum, a Raft group number and a type. Its body is MessagePack, which msgspec
+decodes straight into the types of `raft/messages.py`. The length is checked before anything is buffered (4
+KiB before the hello, 72 MiB after), the checksum before decoding, and types and ranges while decoding. So a
+port scanner, a browser, a wrong version or a faulty network card only gets its own connection closed.
 
 What is checked where:
 

@@ -46,7 +46,7 @@ __all__ = [
 ]
 
 GREETING_BYTES_MAX: Final = 4 * 1024
-"""Maximum frame length before the hello is accepted, which bounds an unauthenticated peer's memory."""
+"""Maximum frame length during the handshake. It limits the memory that an unauthenticated peer can use."""
 FRAME_BYTES_MAX = 72 * 1024 * 1024
 """Maximum frame length: one entry with the largest payload (64 MiB), plus a margin."""
 MESSAGES_MAX = 65_536
@@ -118,10 +118,10 @@ def encode_transfer(frame: Transfer, group: int = 0) -> bytes:
 class FrameDecoder:
     """The receiving side of one connection.
 
-    With `handshake`, it decodes one handshake message and then waits for `expect`, which identifies the peer.
-    Bytes that arrive in between are buffered, up to `GREETING_BYTES_MAX`. After `expect`, or without
-    `handshake`, it decodes frames of Raft messages. `feed` raises ProtocolError on anything else, and the
-    connection must then be closed.
+    If `handshake` is true, it decodes one handshake message and then pauses until the caller accepts the peer
+    by calling `expect`. Bytes that arrive in between are buffered, up to `GREETING_BYTES_MAX`. After
+    `expect`, or from the start if `handshake` is false, it decodes frames of Raft messages. `feed` raises
+    ProtocolError on anything else, and the connection must then be closed.
     """
 
     __slots__ = (
@@ -140,7 +140,7 @@ class FrameDecoder:
     def __init__(self, handshake: bool = True, group: int = 0) -> None:
         self._group = group
         self._handshake = handshake
-        """True until `expect`, while only handshake messages are allowed."""
+        """True while only handshake messages are allowed, until `expect` or `expect_transfer` is called."""
         self._greeted = False
         """True once the expected handshake message has arrived."""
         self._type = _TYPE_MESSAGES
@@ -151,14 +151,14 @@ class FrameDecoder:
         self._held = b""
         """A partial frame header, or the bytes that followed a handshake message."""
         self._begun = Pieces()
-        """The beginning of an unfinished frame whose header is there."""
+        """The bytes received so far of an unfinished frame whose length is known."""
         self._need = 0
         """Total length of the unfinished frame; 0 when there is none."""
         self.misaddressed = 0
-        """Messages dropped because they came from or were meant for another node (bad input 40)."""
+        """Number of messages dropped for a wrong sender or receiver (bad input 40 in docs/bad-inputs.md)."""
 
     def expect(self, source: NodeId, target: NodeId) -> None:
-        """Take messages from now on, but only those from `source` to `target`."""
+        """End the handshake, and from now on accept only Raft messages from `source` to `target`."""
         if source == target:
             raise ProtocolError(f"node {source} has connected to itself")
         self._source, self._target = source, target
@@ -175,11 +175,11 @@ class FrameDecoder:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes held of an unfinished frame."""
+        """Number of received bytes that are buffered and not yet decoded."""
         return len(self._held) + self._begun.length
 
     def feed(self, data: bytes) -> list[Greeting | tuple[Message, ...] | Transfer]:
-        """Take a piece of input; return a greeting, or the messages of each frame that it completes."""
+        """Consume received bytes, and return the decoded content of each frame that they complete."""
         frames: list[_Frame] = []
         position = 0
         if self._need:
@@ -207,7 +207,7 @@ class FrameDecoder:
         return missing
 
     def _take_frames(self, data: bytes, position: int, frames: list[_Frame]) -> None:
-        """Decode whole frames from `position` on and hold the rest."""
+        """Decode the complete frames from `position` on, and buffer the rest."""
         end = len(data)
         while end - position >= _HEAD_OFFSET and not (self._handshake and self._greeted):
             length, checksum = _LENGTH_CHECKSUM.unpack_from(data, position)

@@ -18,16 +18,16 @@ from msgspec import Meta
 from balsadb.raft.types import NUMBER_MAX
 
 PROTOCOL_VERSION = 1
-"""Version of the frames and of the Raft messages in them. Raised by any change that a node of the former
+"""Version of the frame format and the Raft messages. Increment it for any change that a node of the previous
 version would misunderstand."""
 
 MESSAGES = 0
-"""Purpose of a connection that carries Raft messages."""
+"""The `Hello.purpose` of a connection that carries Raft messages."""
 STATE = 1
-"""Purpose of a connection that carries one snapshot (`transfer.py`)."""
+"""The `Hello.purpose` of a connection that carries one snapshot (`transfer.py`)."""
 
 NO_PROOF = 0
-"""Authentication of a connection without a shared secret. Certificates may prove the identity instead."""
+"""The `Hello.authentication` without a shared secret. TLS certificates may authenticate the peer instead."""
 SHARED_SECRET = 1
 """Authentication by the HMAC proofs of `proof.py`. A different scheme would get a new number."""
 
@@ -47,11 +47,11 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     """The first message on a connection, sent by the dialler."""
 
     protocol_version: Counter
-    """`PROTOCOL_VERSION` of the dialler. First, so that every version can read it."""
+    """The dialler's `PROTOCOL_VERSION`. It is the first field, so that every version can read it."""
     cluster_id: Identity
     """Identity of the cluster; empty while the dialler does not know it (rule W5)."""
     cluster_digest: Identity
-    """Digest of the dialler's `--cluster`, compared while neither side knows a cluster id."""
+    """Digest of the dialler's `--cluster` flag; compared unless both sides know a cluster id."""
     node_id: NodeNumber
     """Node id of the dialler."""
     target_id: NodeNumber
@@ -67,13 +67,15 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     purpose: Counter = 0
     """What the connection is for: `MESSAGES` or `STATE`."""
     peer_address: Address = ""
-    """host:port at which other servers reach the dialler: a node that lags may not know it yet (rule M1)."""
+    """The host:port at which peers reach the dialler. A listener with an outdated configuration may not know
+    it yet (rule M1)."""
     authentication: Counter = NO_PROOF
     """How the two sides authenticate: `NO_PROOF` or `SHARED_SECRET`."""
     nonce: MaybeDigest = b""
     """With a shared secret, 32 random bytes that are unique to this connection."""
     batch_format: Counter = 1
-    """Newest format of command batches that the dialler reads (rule S4); versions before 2 don't say it."""
+    """The highest feature level, and so batch format, that the dialler supports (rule S4). Nodes that support
+    only level 1 omit this field."""
     process: Identity = b""
     """16 random bytes per process, to tell apart two processes with the same data directory (rule W5)."""
 
@@ -100,7 +102,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
     store_id: Identity
     """Identity of the listener's data directory."""
     cluster_id: Identity
-    """The listener's cluster id; empty while it does not know it."""
+    """The listener's cluster id; empty if the listener does not know it yet."""
     client_address: Address
     """The host:port that the listener advertises to clients."""
     never_met_other: bool
@@ -108,7 +110,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
     proof: MaybeDigest = b""
     """The result of `proof.answer_proof`; empty without a shared secret."""
     batch_format: Counter = 0
-    """Newest batch format that the listener reads; 0 from a version that does not send it."""
+    """The highest feature level that the listener supports; 0 if its version omits this field."""
     boot: Counter = 0
     process: Identity = b""
     """`boot` and `process` mean the same as in `Hello`, for the listener."""
@@ -120,12 +122,13 @@ class Refused(msgspec.Struct, frozen=True, array_like=True):
     reason: Reason
     """An error message for the dialler's operator. Truncated to fit when it is encoded."""
     removed_from: Identity = b""
-    """The id of the cluster that has permanently excluded the dialler, or empty.
+    """The id of the cluster that has permanently excluded the dialler; empty for any other refusal.
 
     Either the dialler was removed (rule M1), or the cluster was recovered without it (rule M4).
     """
     proof: MaybeDigest = b""
-    """The result of `proof.answer_proof`; empty without a secret or a valid proof from the dialler."""
+    """The result of `proof.answer_proof`; empty if there is no shared secret or the dialler's proof
+    failed."""
     copy: bool = False
     """True if another process already runs as the dialler's node, so the dialler must exit (rule W5).
 
@@ -134,7 +137,7 @@ class Refused(msgspec.Struct, frozen=True, array_like=True):
     """
 
     def cut(self) -> Refused:
-        """Return a copy whose reason fits into a frame."""
+        """Return a copy with the reason truncated to fit in a frame."""
         return msgspec.structs.replace(self, reason=self.reason[:REASON_CHARACTERS_MAX])
 
 

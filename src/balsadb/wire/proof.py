@@ -6,13 +6,13 @@
     Proof                             ->
                                       <-       Welcome or Refused, with a proof of its own
 
-A proof is an HMAC-SHA256, keyed with the secret, over the handshake so far, both nonces, and the side that
-computes it. So it can't be replayed: not on another connection (both nonces are fresh), not to another node
-or cluster, not for another purpose, and not in the other direction. The dialler proves itself first, because
-anyone can connect and must not obtain a proof for offline guessing.
+A proof is an HMAC-SHA256, keyed with the secret, over the handshake so far, both nonces, and the role of the
+side that computes it. So a proof can't be replayed: not on another connection (both nonces are fresh), not to
+another node or cluster, not for another purpose, and not in the other direction. The dialler proves itself
+first, because anyone can connect and must not obtain a proof for offline guessing.
 
-The proofs don't protect later traffic. An attacker who can modify it can wait for the handshake and then
-impersonate a peer; only TLS prevents that.
+The proofs don't protect later traffic. An attacker who can modify that traffic can wait for the handshake and
+then impersonate a peer; only TLS prevents that.
 """
 
 from __future__ import annotations
@@ -27,23 +27,25 @@ from balsadb.wire.handshake import Hello, Refused, Welcome
 
 NONCE_BYTES: Final = 32
 SECRET_BYTES_MIN: Final = 32
-"""A shorter secret can be guessed from one recorded proof; `openssl rand -hex 32` gives 64."""
+"""Minimum length of the shared secret. A shorter one could be guessed offline from one recorded proof.
+`openssl rand -hex 32` prints 64 characters."""
 
 _LABEL: Final = b"balsadb peer proof 1"
 _HELLO_FIELDS: Final = Hello.__struct_fields__.index("nonce") + 1
-"""Number of leading `Hello` fields that a proof covers; of an answer it covers those before `proof`.
+"""Number of leading `Hello` fields that a proof covers. Of a `Welcome` or `Refused`, it covers the fields
+before `proof`.
 
 Fields that later versions append are not covered, so that nodes that don't know them can still verify.
 """
 
 
 def caller_proof(secret: bytes, hello: Hello, nonce: bytes) -> bytes:
-    """Prove that the dialler knows the secret; `nonce` is the listener's."""
+    """Return the HMAC that proves that the dialler knows the secret. `nonce` is the listener's."""
     return _mac(secret, b"caller", hello, nonce, ())
 
 
 def answer_proof(secret: bytes, hello: Hello, nonce: bytes, answer: Welcome | Refused) -> bytes:
-    """Prove that the listener knows the secret and that this is its answer."""
+    """Return the HMAC that proves that the listener knows the secret and sent `answer`."""
     fields = msgspec.structs.astuple(answer)
     proved = fields[: type(answer).__struct_fields__.index("proof")]
     return _mac(secret, b"answer", hello, nonce, (type(answer).__name__, *proved))

@@ -24,7 +24,7 @@ from balsadb.wire.handshake import Counter
 FILES_MAX = 100_000
 """Maximum number of files in a snapshot."""
 CHUNK_BYTES_MAX = 256 * 1024
-"""Bytes of a file in one frame."""
+"""Maximum number of file bytes in one `Chunk`."""
 
 FileName: TypeAlias = Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}\Z")]
 """A plain file name, never a path or a hidden file, because the receiver creates it in its directory."""
@@ -36,7 +36,7 @@ class StateFile(msgspec.Struct, frozen=True, array_like=True):
     name: FileName
     length: Counter
     checksum: Counter
-    """CRC-32C of all its bytes."""
+    """CRC-32C of the whole file."""
 
 
 class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -45,7 +45,7 @@ class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
     index: Counter
     """Applied index of the snapshot."""
     term: Counter
-    """Term of that entry."""
+    """Term of the last entry that the snapshot covers."""
     files: Annotated[tuple[StateFile, ...], Meta(max_length=FILES_MAX)]
 
     @property
@@ -55,10 +55,10 @@ class Offer(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Resume(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Where the receiver wants the sender to begin."""
+    """The receiver's reply to an `Offer`: the file and offset at which the sender must start."""
 
     file: Counter
-    """Index into the offered files; equal to their number if nothing is missing."""
+    """Index into `Offer.files`; equal to the number of files if the receiver needs nothing."""
     offset: Counter
 
 

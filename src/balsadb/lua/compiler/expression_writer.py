@@ -55,7 +55,7 @@ _UNARY: Final[dict[bytes, type[Expression]]] = {b"-": Negative, b"#": Length, b"
 
 
 class ExpressionWriter:
-    """Emits statements for the side effects of a Lua expression, and returns the pure remainder."""
+    """Emits statements for a Lua expression's side effects, and returns the side-effect-free rest."""
 
     def __init__(self, module: Module, function: Function, name: str, is_twin: bool) -> None:
         self.module = module
@@ -63,7 +63,8 @@ class ExpressionWriter:
         self.name = name
         """The name of the generated Python function."""
         self.is_twin = is_twin
-        """Whether the function's twin is being generated: the generator version that runs in coroutines."""
+        """Whether the generator version of the function (its twin), which runs in coroutines, is being
+        emitted."""
         self.known = module.known
         self.lines: list[Line] = []
         self.depth = 1
@@ -71,11 +72,10 @@ class ExpressionWriter:
         """The Lua source line that is being translated."""
         self.site = Site(function.line)
         self.target = ""
-        """The local being declared. The first call or table constructor in its value can be stored there
-        directly.
-        """
+        """Python name of the local being declared; empty if none. The first call or table constructor in its
+        initializer stores its result there directly, without a temporary."""
         self.steps = CALL_STEPS
-        """Cost of the code emitted since steps were last charged (at function entry or at a loop head)."""
+        """Step cost of the code emitted so far in the current function or loop body, charged at its start."""
         self.counts_depth = False
         """Whether the function calls code that may recurse, so that it must track the call depth."""
         self.words: dict[str, str] = {}
@@ -84,7 +84,7 @@ class ExpressionWriter:
         """
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local variable that holds it and is never reassigned, if any."""
+        """Emit a closure. `own` is the local that holds it, if there is one that is never reassigned."""
         raise NotImplementedError
 
     # ------------------------------------------------------------------------- lines
@@ -101,7 +101,7 @@ class ExpressionWriter:
         self.lines.append((self.depth, text, site))
 
     def attempt(self, fast: Sequence[str], slow: Sequence[str], lines: Sequence[int] = ()) -> None:
-        """Emit a fast path with its slow path in the `except` clause. `lines` are their Lua source lines."""
+        """Emit `fast` in a `try` and `slow` in its `except`. `lines` has each statement's Lua source line."""
         for head, texts in ("try:", fast), ("except FAILED:", slow):
             self.put(head)
             self.depth += 1
@@ -111,7 +111,7 @@ class ExpressionWriter:
             self.depth -= 1
 
     def assign(self, *pairs: tuple[str, Expression], test: bool = False) -> None:
-        """Emit assignments of values or, with `test`, of their truth values as Python booleans."""
+        """Emit an assignment for each (name, value) pair; with `test`, assign the value's truth as a bool."""
         module = self.module
         self.line = pairs[0][1].line
         fast = [f"{name} = {value.test(module) if test else value.fast(module)}" for name, value in pairs]
@@ -124,13 +124,13 @@ class ExpressionWriter:
                 self.put(text)
 
     def spill(self, expression: Expression) -> Variable:
-        """Evaluate an expression now, into a temporary variable."""
+        """Emit code that evaluates an expression into a temporary variable, and return that variable."""
         name = self.module.temporary()
         self.assign((name, expression))
         return Variable(expression.line, name, expression.name)
 
     def sure(self, expressions: Sequence[Expression]) -> list[str]:
-        """Return Python expressions that cannot raise. Values that may fail go into temporaries first."""
+        """Return Python code that cannot raise, by first evaluating fallible expressions into temporaries."""
         names = [self.module.temporary() if value.fails else "" for value in expressions]
         pairs = [(name, value) for name, value in zip(names, expressions, strict=True) if name]
         if pairs:
@@ -138,16 +138,14 @@ class ExpressionWriter:
         return [name or value.fast(self.module) for name, value in zip(names, expressions, strict=True)]
 
     def name_result(self) -> str:
-        """Return the variable for a result: the pending `target`, or else a new temporary."""
+        """Return the Python variable for a result: the local being declared, or else a new temporary."""
         name, self.target = self.target, ""
         return name or self.module.temporary()
 
     # ------------------------------------------------------------------------ values
 
     def value(self, node: Node) -> Expression:
-        """Return an expression as a pure value, after emitting statements for its side effects and
-        allocations.
-        """
+        """Emit an expression's side effects and allocations, and return the side-effect-free rest."""
         self.steps += not isinstance(node, Literal | Name)
         found = self._value(node)
         return self.spill(found) if found.height > _HEIGHT_MAX else found
@@ -179,8 +177,9 @@ class ExpressionWriter:
         raise NotImplementedError(node)
 
     def values(self, nodes: Sequence[Node], keeps_locals: bool = False) -> list[Expression]:
-        """Translate expressions so that they are evaluated from left to right. See `keep_order` for
-        `keeps_locals`.
+        """Translate expressions so that they are evaluated from left to right.
+
+        `keeps_locals` is passed on to `keep_order`.
         """
         found: list[Expression] = []
         for node in nodes:
@@ -192,11 +191,10 @@ class ExpressionWriter:
         return found
 
     def keep_order(self, before: list[Expression], start: int, keeps_locals: bool = False) -> None:
-        """Preserve evaluation order: move the values in `before` into temporaries ahead of the lines from
-        `start` on.
+        """Evaluate the expressions in `before` into temporaries, ahead of the lines emitted since `start`.
 
-        Lua's operators read a local variable only after all operands are evaluated. They pass `keeps_locals`,
-        which leaves locals in place.
+        This preserves left-to-right evaluation. With `keeps_locals`, local variables are not copied, because
+        Lua's binary operators read a local only after both operands are evaluated.
         """
         lines = self.lines[start:]
         del self.lines[start:]
@@ -206,9 +204,7 @@ class ExpressionWriter:
         self.lines += lines
 
     def aligned(self, node: Node, part: Expression) -> Expression:
-        """Evaluate a subexpression separately if it is on another source line, so that errors report that
-        line.
-        """
+        """Evaluate `part` separately if its source line is not that of `node`, for correct error lines."""
         return self.spill(part) if part.fails and part.line != node.line else part
 
     def read(self, node: Name) -> Expression:
@@ -275,9 +271,7 @@ class ExpressionWriter:
         return Variable(node.line, name)
 
     def choice(self, node: Binary) -> Expression:
-        """Emit `and` or `or`. Statements that the right operand needs are made conditional on the
-        left one.
-        """
+        """Emit `and` or `or`, so that the right operand's statements run only if it is evaluated."""
         left, is_and = self.value(node.left), node.operator == b"and"
         before, depth = len(self.lines), self.depth
         right = self.value(node.right)
@@ -286,7 +280,7 @@ class ExpressionWriter:
             return left
         if isinstance(left, Constant):
             return right
-        # The name that Lua's error messages give it.
+        # As in Lua, error messages name the result of `a and b or c` after `c`.
         name_of = right.name if not is_and and _is_and(node.left) else NAMELESS
         if len(self.lines) == before:
             return Logical(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)
@@ -334,8 +328,8 @@ class ExpressionWriter:
         [key_text, text] = self.sure((place, content))
         if is_numeric_key(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
             is_nil = isinstance(content, Constant) and content.constant is None
-            # A field set to nil must leave no entry, or a later assignment would get its position in `pairs`
-            # order.
+            # A field set to nil must leave no dict entry. Otherwise a later assignment to that key would come
+            # too early in `pairs` order.
             self.put(f"{table}.pop({key_text}, None)" if is_nil else f"{table}[{key_text}] = {text}")
         else:
             self.put(f"put(run, {table}, {key_text}, {text})")
@@ -354,9 +348,7 @@ class ExpressionWriter:
         return Variable(node.line, name)
 
     def several(self, node: Call | Vararg) -> str:
-        """Return Python code for all values of a call or of `...`, starred unless there is always exactly
-        one.
-        """
+        """Return Python code for all values of a call or `...`: a `*` unpacking, unless it is always one."""
         if isinstance(node, Vararg):
             return "*rest"
         name = self.module.temporary()
@@ -437,14 +429,12 @@ class ExpressionWriter:
 
 
 def callee(name: str) -> str:
-    """Return Python code for the function to call: the value itself, or a `__call` wrapper if it is
-    a table.
-    """
+    """Return Python code for the callee: the value itself, or a `__call` wrapper if it has a metatable."""
     return f"({name} if type({name}) is not TableWithMetatable else function_of({name}))"
 
 
 def packed(values: Sequence[str]) -> str:
-    """Return a Python tuple display of these expressions."""
+    """Return the Python source of a tuple of these expressions."""
     return f"({''.join([f'{value}, ' for value in values])})"
 
 

@@ -27,7 +27,7 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TRUE, Boolean, Value
 
 FAILED: Final = (TypeError, ArithmeticError, ValueError)
-"""The exceptions with which a fast path falls back to the slow path."""
+"""The exceptions that make generated code fall back from the fast path to the slow path."""
 Scope = dict[str, Value]
 """The values of an expression's variables, keyed by their Python names."""
 
@@ -78,7 +78,7 @@ class Expression:
 
 
 def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
-    """Return Python code for the first and the second use of a value that must be evaluated only once."""
+    """Return Python code for two uses of an expression: the first evaluates it, the second reuses it."""
     text = expression.fast(pool)
     if isinstance(expression, Constant | Variable):
         return text, text
@@ -87,7 +87,7 @@ def twice(expression: Expression, pool: Pool) -> tuple[str, str]:
 
 
 def charged(expression: Expression, pool: Pool) -> str:
-    """Return Python code for a compared value or a table key, which charges steps if it is a long string."""
+    """Return Python code that evaluates an operand or table key, and charges steps if it is a long string."""
     if expression.is_number or isinstance(expression, Constant):
         return expression.fast(pool)
     text, again = twice(expression, pool)
@@ -190,7 +190,7 @@ class Arithmetic(Expression):
         match self.operator:
             case b"+":
                 if not any(part.is_number or part.is_argument for part in self.parts):
-                    b = f"-{b}"  # Python's `+` would concatenate two strings, but `-` raises
+                    b = f"-{b}"  # emit `a - -b`: unlike `+`, it raises for two Python strings
                     return f"({a} - {b})"
             case b"%":
                 return f"modulo({a}, {b})"
@@ -349,7 +349,8 @@ class Logical(Expression):
             return f"({right.fast(pool)} if {left.test(pool)} else FALSE)"
         if isinstance(left, Logical) and left.is_and and not self.is_and:
             condition, chosen = left.parts
-            if isinstance(chosen, Constant) and is_true(chosen.constant):  # `condition and 1 or 0`
+            # The idiom `condition and constant or other`.
+            if isinstance(chosen, Constant) and is_true(chosen.constant):
                 return f"({chosen.fast(pool)} if {condition.test(pool)} else {right.fast(pool)})"
         text, again = twice(left, pool)
         first, second = (right.fast(pool), again) if self.is_and else (again, right.fast(pool))

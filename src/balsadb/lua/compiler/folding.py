@@ -1,7 +1,7 @@
 """Constant folding that matches the Lua 5.1 compiler, including its treatment of negative zero.
 
 Lua keeps the constants of a function in a table, where 0 and -0 are the same key. So every zero in a function
-has the sign of the first one, and `1 / 0` may be `-inf` after a `0 * -1`.
+has the sign of its first zero constant: after `0 * -1`, which folds to -0, `1 / 0` may be `-inf`.
 """
 
 from __future__ import annotations
@@ -34,8 +34,9 @@ class Folder:
         self._zero: float | None = None
 
     def used(self, node: Node) -> Node:
-        """Mark an expression's value as used: its last numeral becomes a constant, which fixes a
-        zero's sign.
+        """Mark an expression's value as used, which in Lua adds its last literal to the constant table.
+
+        If that literal is a zero, it takes the sign of the function's first zero constant.
         """
         last = node
         while isinstance(last, Parenthesis) or (isinstance(last, Binary) and last.operator in _CHOICES):
@@ -58,8 +59,9 @@ class Folder:
         return Unary(line, operator, self.used(operand))
 
     def infix(self, operator: bytes, left: Node) -> None:
-        """Process the left operand before the right one is parsed, in the order in which Lua adds
-        constants.
+        """Mark the left operand as used before the right one is parsed, in the cases where Lua does.
+
+        The order matters because a function's first zero constant sets the sign of all its zeros.
         """
         if operator != b"and" and (operator not in EVENTS or _numeral(left) is None):
             self.used(left)

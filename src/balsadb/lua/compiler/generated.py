@@ -21,7 +21,7 @@ class Globals(NamedTuple):
     words: Mapping[bytes, str]
     """Maps KEYS and ARGV to the Python expressions that hold them."""
     strings: FrozenTable
-    """The methods of strings."""
+    """The `string` library, in which method calls on strings are looked up."""
     single: frozenset[Function]
     """Functions that always return one value."""
     iterators: Mapping[Function, str]
@@ -29,9 +29,8 @@ class Globals(NamedTuple):
     shortcuts: Mapping[tuple[Function, int], Function]
     """Faster replacements for library functions, keyed by function and argument count."""
     listed: Mapping[Function, tuple[Function, Function]]
-    """Replacements that take their arguments as a list: one for when the result is used, one for when it is
-    not.
-    """
+    """For a library function, two variants that take the arguments as a list: one for calls whose result is
+    used, and one for calls whose result is discarded."""
 
 
 class Module:
@@ -40,13 +39,11 @@ class Module:
     def __init__(self, known: Globals, are_fixed: bool, items: frozenset[bytes]) -> None:
         self.known = known
         self.items = items
-        """Those of KEYS and ARGV that are only read with constant indexes, and so are passed as
-        Python lists.
-        """
+        """The names, out of KEYS and ARGV, that the script reads only with constant indexes. These are passed
+        as Python lists instead of Lua tables."""
         self.are_fixed = are_fixed
-        """Whether globals are resolved at compile time. Otherwise they live in a table, and coroutines may
-        occur.
-        """
+        """True if globals are resolved at compile time. False if they are looked up in a table at run time,
+        in which case the script may also use coroutines."""
         self.lines: list[Line] = []
         self.values: dict[str, Any] = {}
         self.makers: set[str] = set()

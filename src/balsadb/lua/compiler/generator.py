@@ -2,7 +2,7 @@
 
 The source contains only generated names, numbers and the statements spelled out in this compiler. Everything
 else from the script is passed as a value in the module's namespace, so a script cannot inject Python code.
-The module has no builtins, so a script cannot reach Python's either.
+The module has no builtins, so a script cannot reach Python's built-in functions either.
 
 Each Lua function becomes a Python function inside a factory whose parameters are its upvalues. This gives
 every loop iteration its own captured variables:
@@ -50,7 +50,7 @@ _CASES_MAX: Final = 20
 
 
 def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
-    """Generate a script as the function `main`. `outermost` has the globals that its top level sees."""
+    """Emit a script into `module` as the function `main`. `outermost` has its top-level code's globals."""
     try:
         for is_twin in (False,) if module.are_fixed else (False, True):
             writer = FunctionWriter(module, main, "main", is_twin)
@@ -83,7 +83,7 @@ class FunctionWriter(ExpressionWriter):
         self.put(LEAVE)
         self.put("return ()")
         if self.is_twin:
-            self.put("yield")  # never reached: it makes the function a generator
+            self.put("yield")  # never reached, but makes the Python function a generator
         parameters = "".join(f", {local.text}=None" for local in function.parameters)
         name, rest = f"{self.name}_twin" if self.is_twin else self.name, "rest" if function.rest else "_"
         head = [
@@ -99,7 +99,7 @@ class FunctionWriter(ExpressionWriter):
         return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local variable that holds it and is never reassigned, if any."""
+        """Emit a closure. `own` is the local that holds it, if there is one that is never reassigned."""
         module, self.steps = self.module, self.steps + NEW_STEPS
         inner = f"f{node.number}" if own is None else own.text
         takes = ", ".join(local.text for local in node.upvalues if local is not own)
@@ -239,7 +239,7 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                # Any read-only table raises the right error.
+                # Assigning to a global is an error. Storing into any read-only table raises the right one.
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS
@@ -255,7 +255,7 @@ class FunctionWriter(ExpressionWriter):
     # ------------------------------------------------------------------------- flow
 
     def test(self, node: Node) -> str:
-        """Return a Python condition for a Lua one."""
+        """Translate a Lua condition, and return it as a Python boolean expression."""
         condition = self.value(node)
         if not condition.fails:
             return condition.test(self.module)
@@ -323,8 +323,9 @@ class FunctionWriter(ExpressionWriter):
         return len(self.lines), steps
 
     def leave_loop(self, start: tuple[int, int], counts: bool = True) -> int:
-        """End a loop and return the steps per iteration. With `counts`, each iteration charges them
-        itself.
+        """End a loop, and return its step cost per iteration.
+
+        With `counts`, code that charges this cost is inserted at the start of the loop body.
         """
         place, steps = start
         if counts:

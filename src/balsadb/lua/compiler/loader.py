@@ -17,9 +17,8 @@ from balsadb.lua.runtime.values import Function
 _FRAMES_MAX: Final = 10_000
 """Added to the recursion limit while compiling: each nesting level of the source takes several frames."""
 _CHANGING: Final = frozenset((b"_G", b"coroutine", b"getfenv", b"load", b"loadstring", b"setfenv"))
-"""Globals through which a script can change its environment or use coroutines. A script that names one is
-compiled with dynamic global lookups and with generator twins.
-"""
+"""Globals through which a script can change its environment or use coroutines. If a script names one, its
+globals are looked up at run time, and each of its functions also gets a generator version."""
 _NAME_BYTES_MAX: Final = 60
 """Maximum length of a chunk name in error messages, as in Lua."""
 
@@ -61,7 +60,8 @@ class Chunk:
             sys.setrecursionlimit(limit)
         self.are_fixed = module.are_fixed
         self.items = {name: parser.longest[name] for name in items}
-        """Those of KEYS and ARGV that are only read with constant indexes, each with its highest index."""
+        """Maps KEYS and ARGV to the highest index used, if the script reads them only with constant
+        indexes."""
         self._code: CodeType = code
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
@@ -69,7 +69,7 @@ class Chunk:
         self._main = self._make()
 
     def main(self) -> Function:
-        """Return the main function. A chunk that can change its environment gets a new one for each run."""
+        """Return the main function: a new one per run if the chunk can change its environment."""
         return self._main if self.are_fixed else self._make()
 
     def _make(self) -> Function:

@@ -158,8 +158,9 @@ class Parser:
             raise failure(self._chunk, self._line, b"%b has more than %d %b" % (place, limit, what))
 
     def _local(self, name: bytes, pending: int = 0) -> Local:
-        """Create a local variable that is not in scope yet. `pending` other such locals count towards the
-        limit.
+        """Create a local variable that is not in scope yet.
+
+        `pending` is the number of other locals not yet in scope, which also count towards `LOCALS_MAX`.
         """
         scope = self._scope
         self._limit(scope, len(scope.visible) + pending + 1, LOCALS_MAX, b"local variables")
@@ -353,7 +354,7 @@ class Parser:
         return found
 
     def _expression(self) -> Node:
-        """Parse an expression whose value is used, unlike that of a condition."""
+        """Parse an expression whose value is used, not just tested as a condition."""
         return self._scope.folder.used(self._operand())
 
     def _operand(self, limit: int = 0) -> Node:

@@ -27,7 +27,7 @@ class Local:
 
     @property
     def boxed(self) -> bool:
-        """Whether closures share the variable through a one-item list. Others are captured by value."""
+        """Whether closures share the variable through a one-item list, instead of copying its value."""
         return self.captured and self.reassigned
 
 
@@ -47,7 +47,7 @@ class Node:
 
 
 class Literal(Node):
-    """nil, a boolean, a number, a string."""
+    """A literal: nil, a boolean, a number or a string."""
 
     __slots__ = ("value",)
 
@@ -137,7 +137,7 @@ class Constructor(Node):
     def __init__(self, line: int, fields: list[tuple[Node | None, Node]]) -> None:
         super().__init__(line, *(part for field in fields for part in field if part is not None))
         self.fields = fields
-        """Keys and values. List items have None as their key."""
+        """The fields as (key, value) pairs. The key of a list item is None."""
 
 
 class Function(Node):
@@ -154,9 +154,8 @@ class Function(Node):
         self.uses_rest = False
         """Whether the body uses `...`."""
         self.old_rest: Local | None = None
-        """The implicit local `arg`: a table of the varargs, in functions that declare `...` but
-        don't use it.
-        """
+        """Lua 5.1's implicit local `arg` of a vararg function: a table of the extra arguments, or nil if the
+        body uses `...`."""
         self.upvalues: dict[Local, None] = {}
         """The locals of enclosing functions that this function, or one nested in it, uses."""
         self.body: list[Statement] = []

@@ -9,21 +9,20 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import NeedsSlowPath, Table, Value
 
 _BORDER_MAX: Final = 2**31
-"""The search for a border stops at this index: a crafted table could make it double a thousand times."""
+"""The search for a table's length stops at this index. Otherwise a crafted table could make the search double
+its upper bound a thousand times."""
 _SEARCH_STEPS: Final = 20
 """Steps charged for `#table` when it needs a search, because the table has other keys or removed elements."""
 
 
 def border(table: dict[Value, Value]) -> int:
-    """Return a border, Lua's length of a table: an index n where t[n] is set (or n is 0) and t[n +
-    1] is nil.
-    """
+    """Return `#table`, which Lua calls a border: an n where t[n] is set (or n is 0) and t[n + 1] is nil."""
     low, high = 0, len(table)
     if not high:
         return 0
     if table.get(float(high)) is not None:
         low, high = high, high + 1
-        while table.get(float(high)) is not None:  # only in a table with holes
+        while table.get(float(high)) is not None:  # loops only if the table has holes
             if high > _BORDER_MAX:
                 return high
             low, high = high, 2 * high
@@ -62,13 +61,13 @@ def array(values: list[Value] | tuple[Value, ...]) -> Table:
 
 
 def length(run: Run, value: Value) -> float:
-    """Return `#value` for a string or a table, which ignore `__len`. Other types raise NeedsSlowPath."""
+    """Return `#value` for a string or a table, neither of which uses `__len`; else raise NeedsSlowPath."""
     if isinstance(value, bytes):
         return float(len(value))
     if not isinstance(value, dict):
         raise NeedsSlowPath
     size = len(value)
-    # An `int` key finds the same element as the equal float, and a miss is faster.
+    # Look up `size + 1` as an `int`: it matches the equal float key, and is faster when the key is absent.
     if not size or (value.get(number_at(size)) is not None and value.get(size + 1) is None):
         return float(size)
     run.steps -= _SEARCH_STEPS

@@ -18,7 +18,7 @@ from balsadb.lua.runtime.replies import error_table, from_reply
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, Value
 
-_FALSE: Final = FALSE  # a local alias saves a lookup per use, compiled or not
+_FALSE: Final = FALSE  # a local alias saves a lookup per use, even under mypyc
 _CALL_STEPS: Final = 40
 """The base cost of a command, in steps."""
 

@@ -27,7 +27,7 @@ class LuaError(Exception):
 
 
 class LimitExceeded(Exception):
-    """The run exceeded a resource limit. This ends it: `pcall` cannot catch the error."""
+    """A script exceeded a resource limit. This ends the script: `pcall` cannot catch the error."""
 
     def __init__(self, text: bytes) -> None:
         self.text = text
@@ -47,14 +47,13 @@ class Site(NamedTuple):
     line: int
     """The line number in the Lua source."""
     kind: bytes = b""
-    """How a call names its function: `local`, `global`, `field`, `method`, `upvalue`, or empty if it has no
-    name.
-    """
+    """How the call on this line names its function: `local`, `global`, `field`, `method` or `upvalue`. Empty
+    if the function has no name."""
     name: bytes = b""
     called: str = ""
-    """The Python variable that is called."""
+    """Name of the Python variable that this line calls; empty if the line has no call."""
     tail: bool = False
-    """Whether the call is a tail call."""
+    """Whether the call on this line is a Lua tail call."""
 
 
 class Level(NamedTuple):
@@ -70,7 +69,7 @@ _TAIL_LEVEL: Final = Level(b"(tail call)")
 
 
 def site_of(frame: FrameType) -> Site:
-    """Return the site of the line that a frame of generated code is executing."""
+    """Return the debug information for the line that a frame of generated code is executing."""
     site: Site = frame.f_globals["sites"][frame.f_lineno]
     return site
 
@@ -107,9 +106,7 @@ def error(message: bytes) -> LuaError:
 
 
 def runtime_error(message: bytes) -> LuaError:
-    """Return the error of a failed operation, prefixed with a position unless a library function is
-    running.
-    """
+    """Return the error for a failed Lua operation, prefixed with `chunk:line:` if Lua code is running."""
     around = next(levels(sys._getframe(1)), None)
     if around is not None and around.site is not None:
         message = b"%b:%d: %b" % (around.chunk, around.site.line, message)
@@ -147,8 +144,9 @@ def _failed_call(trace: TracebackType | None) -> TracebackType | None:
 
 
 def _legacy_failed_call(trace: TracebackType | None) -> TracebackType | None:
-    """Like `_failed_call`, but as in release 0.3.0: it blames the outermost called table, and skips no
-    `invoke`.
+    """Return the traceback entry of a failed call as release 0.3.0 chose it.
+
+    Unlike `_failed_call`, this stops before the first `__call` wrapper, and does not skip `invoke` frames.
     """
     while trace and trace.tb_next and trace.tb_next.tb_frame.f_code.co_name != "call_table":
         trace = trace.tb_next
@@ -156,9 +154,7 @@ def _legacy_failed_call(trace: TracebackType | None) -> TracebackType | None:
 
 
 def not_callable(found: TypeError, is_legacy: bool) -> LuaError | None:
-    """Return Lua's "attempt to call" error if the TypeError came from calling a non-function, or
-    else None.
-    """
+    """Return Lua's "attempt to call" error if `found` came from calling a non-function; otherwise None."""
     trace = (_legacy_failed_call if is_legacy else _failed_call)(found.__traceback__)
     if trace is None or trace.tb_frame.f_code.co_filename != GENERATED:
         return None

@@ -9,9 +9,9 @@ from balsadb.util.compiled import mypyc_attr
 
 
 class Forms(NamedTuple):
-    """The host's reply classes.
+    """The classes that the host uses for RESP replies that have no built-in Python type.
 
-    Bytes, integers, floats, booleans, None and lists are replies as they are.
+    Bytes, integers, floats, booleans, None and lists are used as replies without a wrapper.
     """
 
     status: Callable[[bytes], Any]
@@ -34,7 +34,7 @@ class Forms(NamedTuple):
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Host:
-    """Runs the commands of a script. A base class, so that compiled code calls it directly."""
+    """Runs the commands of a script. It is a base class, not a protocol, so that mypyc calls it directly."""
 
     def forms(self) -> Forms:
         """Return the host's reply classes."""
@@ -49,11 +49,11 @@ class Host:
         return False
 
     def is_legacy(self) -> bool:
-        """Return whether step counts and errors must match release 0.3.0, whose nodes also run the script."""
+        """Return whether step counts and errors must match release 0.3.0, as below feature level 4."""
         return False
 
     def looked(self) -> int:
-        """Return how many elements commands have read since the last call of this method."""
+        """Return how many elements the script's commands have read since this method was last called."""
         return 0
 
     def seed(self) -> int:
@@ -61,7 +61,7 @@ class Host:
         return 0
 
     def may(self, words: list[bytes]) -> bool | None:
-        """Return whether the user may run a command, or None if there is no such command."""
+        """Return whether the user's ACL permits a command; None if there is no such command."""
         return True
 
     def log(self, level: int, text: bytes) -> None:

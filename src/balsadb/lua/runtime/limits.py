@@ -15,7 +15,7 @@ SOURCE_STEPS: Final = 200
 STEPS_MAX: Final = 4_000_000
 """The step budget of one run. An operation costs a step or a few; allocating BYTES_A_STEP bytes costs one."""
 BYTES_A_STEP: Final = 16
-"""Allocated bytes that cost one step."""
+"""Allocating this many bytes costs a script one step of its budget."""
 SHORT_BYTES_MAX: Final = 64
 """Strings up to this length cost no steps beyond those of the operation that creates them."""
 REST_A_STEP: Final = 8
@@ -23,25 +23,23 @@ REST_A_STEP: Final = 8
 ARGUMENT_STEPS: Final = 2
 FREE_ARGUMENTS: Final = 4
 ARGUMENT_BYTES_A_STEP: Final = 128
-"""A command costs ARGUMENT_STEPS per argument after the first FREE_ARGUMENTS, and a step per
-ARGUMENT_BYTES_A_STEP bytes.
-"""
+"""A command that a script calls costs ARGUMENT_STEPS for each argument after the first FREE_ARGUMENTS, plus
+one step per ARGUMENT_BYTES_A_STEP bytes of arguments."""
 ITEM_STEPS: Final = 4
-"""A run's commands may read one element per this many steps of its budget. Only a legacy run is
-charged them.
-"""
+"""A script's commands may read one element per this many steps of its budget. The reads are counted
+separately from the budget, except below feature level 4, where each costs this many steps."""
 DEPTH_MAX: Final = 2_000
 """Maximum call depth."""
 LIBRARY_CALL_DEPTH: Final = 10
-"""Call depth counted for a call from a library function or to a metamethod. It allows 200 levels,
-as in Lua.
-"""
+"""A call from a library function, or to a metamethod, counts as this many levels of call depth. So 200 such
+calls can nest within DEPTH_MAX, as in Lua."""
 ARGUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """Maximum size of a command argument, the same as for clients."""
 REPLY_DEPTH_MAX: Final = 100
 """Maximum nesting depth of the tables that a script returns."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Maximum total size of the strings in a reply, as for other commands. One string can occur many times."""
+"""Maximum total size of the strings in a script's reply, as for other commands. The step budget alone would
+not bound it, since a reply can repeat one string many times."""
 
 SYNTAX_LEVELS_MAX: Final = 200
 """Maximum nesting depth of blocks and expressions, as in Lua."""

@@ -21,7 +21,7 @@ _WHOLE: Final = 2.0**53
 def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) -> Iterable[float]:
     """Return the values of a numeric `for` loop, charging `steps` for each iteration."""
     start, end, by = _bound(b"initial value", first), _bound(b"limit", last), _bound(b"step", step)
-    start = start - by + by  # rounds as Lua's FORPREP and FORLOOP do
+    start = start - by + by  # not a no-op: it reproduces the rounding of Lua's FORPREP and FORLOOP
     if math.isnan(start) or math.isnan(end):
         return ()
     if start == 1.0 and by == 1.0 and end <= _BLOCKS[1]:
@@ -48,7 +48,7 @@ def _bound(name: bytes, value: Value) -> float:
 
 
 def _is_whole(number: float) -> bool:
-    """Return whether a number is an integer so small that a short loop adds it up without rounding."""
+    """Return whether a number is an integer small enough for a short loop to sum without rounding."""
     return abs(number) < _WHOLE / 16 and number == float(int(number))
 
 

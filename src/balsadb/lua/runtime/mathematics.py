@@ -19,9 +19,9 @@ _CONTEXT: Final = Context(prec=_DIGITS, Emin=-99_999, Emax=99_999)
 _LN_MAX: Final = 750.0
 """exp(x) overflows a double above this, and underflows to zero below its negative."""
 _SMALL: Final = 1e-8
-"""Below this, two terms of a Taylor series are accurate enough."""
+"""For arguments of smaller magnitude, two terms of a Taylor series are accurate enough."""
 _WHOLE_MAX: Final = 64
-"""Integer exponents up to this are computed exactly."""
+"""Powers with a positive integer exponent up to this are computed exactly, and then rounded."""
 
 
 def power(base: float, exponent: float) -> float:

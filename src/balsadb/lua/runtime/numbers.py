@@ -12,7 +12,8 @@ COUNTED: Final[tuple[Value, ...]] = tuple(map(float, range(1, 1025)))
 """Preallocated floats from 1 to 1,024, for array keys and loop counters."""
 _UNDERSCORE: Final = 0x5F
 _NOT_A_NUMBER: Final = b"-nan"
-"""NaN as Redis prints 0/0 on common CPUs. It is fixed, because the sign of a NaN differs between CPUs."""
+"""The text of NaN, as Redis prints 0/0 on common CPUs. Every NaN is printed so, because its real sign differs
+between CPUs."""
 _NUMBER_BYTES_MAX: Final = 1_000
 """Longer strings are never converted to numbers, because parsing them would take too long."""
 _HEXADECIMAL: Final = re.compile(
@@ -21,7 +22,7 @@ _HEXADECIMAL: Final = re.compile(
 
 
 def number_at(place: int) -> Value:
-    """Return a 1-based index as a table key. Small ones are shared objects, which dicts match by identity."""
+    """Return a 1-based index as a float key. Small indexes are preallocated, which speeds up dict lookups."""
     return COUNTED[place - 1] if place <= len(COUNTED) else float(place)
 
 

@@ -90,7 +90,7 @@ def call(run: Run, function: Function, *arguments: Value) -> Value:
 _LONG: Final = 1_024
 """Comparing strings up to this length costs no extra steps."""
 _BYTES_A_STEP: Final = 256
-"""Bytes compared per step."""
+"""Comparing or looking up a long string costs one step per this many bytes."""
 
 
 def charge_string(run: Run, value: Value) -> Value:
@@ -198,7 +198,7 @@ HARD_STEPS: Final = 500
 """Steps charged for a logarithm, a general power or a trigonometric function."""
 _EASY_POWER_MAX: Final = 32.0
 _EASY_POWER_STEPS: Final = 40
-"""Steps charged for a small integer exponent, which needs only a few multiplications."""
+"""Steps charged for a power with a small integer exponent, which needs only a few multiplications."""
 ARITHMETIC: Final[dict[bytes, Callable[[float, float], float]]] = {
     b"__add": float.__add__,
     b"__sub": float.__sub__,
@@ -219,7 +219,7 @@ def raise_to(run: Run, base: float, exponent: float) -> float:
 
 
 def arithmetic(run: Run, event: bytes, left: Value, right: Value, names: tuple[Name, Name]) -> Value:
-    """Apply the arithmetic operator of `event`, with string coercion and metamethods."""
+    """Apply the operator named by `event`, such as `__add`, with string coercion and metamethods."""
     a, b = to_number(left), to_number(right)
     if a is not None and b is not None:
         return raise_to(run, a, b) if event == b"__pow" else ARITHMETIC[event](a, b)
@@ -233,9 +233,7 @@ def arithmetic(run: Run, event: bytes, left: Value, right: Value, names: tuple[N
 
 
 def concatenate(run: Run, values: list[Value], names: list[Name]) -> Value:
-    """Return `a .. b .. c`. As in Lua, it works from the right and joins adjacent strings and numbers at
-    once.
-    """
+    """Return `a .. b .. c`, evaluated from the right as in Lua, with `__concat` where it applies."""
     values = values[:]
     while len(values) > 1:
         left, right = to_string(values[-2]), to_string(values[-1])
@@ -279,7 +277,7 @@ def equal(run: Run, left: Value, right: Value) -> bool:
 
 
 def less(run: Run, left: Value, right: Value, or_equal: bool = False) -> bool:
-    """Tell whether `left < right`, or `left <= right`."""
+    """Tell whether `left < right`; with `or_equal`, whether `left <= right`."""
     kind = type(left)
     if kind is type(right) and (kind is float or kind is bytes):
         return bool(left <= right if or_equal else left < right)

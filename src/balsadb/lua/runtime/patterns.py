@@ -69,7 +69,7 @@ class Pattern:
     def __init__(self, source: bytes) -> None:
         self._source = source.partition(b"\0")[0] + b"\0"
         self._steps: list[Callable[[Step], Step] | bytes] = []
-        """The pattern items. A bytes object matches one character out of that set."""
+        """The pattern items. An item that is a bytes object matches any one of its bytes."""
         self.captures = 0
         self._open: list[int] = []
         self._choices = 0
@@ -80,7 +80,7 @@ class Pattern:
         self._match = step
 
     def match(self, run: Run, text: bytes, start: int) -> tuple[int, Match] | None:
-        """Match at `start`. Return the end position and the captures, or None."""
+        """Match at `start`. Return the end position and the captures; None if there is no match."""
         match = Match(run, text, self.captures)
         end = self._match(match, start)
         return None if end is None else (end, match)
@@ -235,9 +235,7 @@ def _without(members: bytes | bytearray) -> bytes:
 
 
 def _class(letter: int) -> bytes:
-    """Return the bytes that `%` and a character match: a class (`%d`), its complement (`%D`) or a literal
-    (`%.`).
-    """
+    """Return the bytes that `%` followed by `letter` matches, as in `%d`, its complement `%D`, or `%.`."""
     sign = bytes([letter])
     members = _CLASSES.get(sign.lower())
     if members is None:
@@ -417,7 +415,7 @@ def _repetition(number: int) -> Callable[[Step], Step]:
 
 
 _CACHED_BYTES_MAX: Final = 256
-"""Longer patterns are not cached. They are compiled, and charged for, on every use."""
+"""Patterns longer than this are not cached, but compiled again on every use."""
 
 
 @lru_cache(512)
@@ -426,7 +424,7 @@ def _read(source: bytes) -> Pattern:
 
 
 def compiled(run: Run, source: bytes) -> Pattern:
-    """Return a compiled pattern. A short one is charged for once per run, a long one on every use."""
+    """Return a compiled pattern, charging steps: once per run if the pattern is short, else on every use."""
     if source not in run.notes.patterns:
         run.spend(_READ_STEPS + _BYTE_STEPS * len(source))
         if len(source) <= SHORT_BYTES_MAX:

@@ -1,4 +1,7 @@
-"""The stored form of a function library. Not compiled by mypyc: decoding it needs the field annotations."""
+"""The stored form of a function library.
+
+This module is not compiled by mypyc, because decoding these classes needs their field annotations.
+"""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
 from balsadb.util.doubles import shortest
 
-_TABLE: Final = Table  # a local alias saves a lookup per use, compiled or not
+_TABLE: Final = Table  # a local alias saves a lookup per use, even under mypyc
 
 
 def error_table(text: bytes) -> Table:
@@ -113,9 +113,7 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
 
 
 def _special(run: Run, table: Table, depth: int) -> Any:
-    """Convert a table with one of Redis' special fields (`err`, `ok`, `map`, ...) to a reply, or
-    return None.
-    """
+    """Convert a table with a special field (`err`, `ok`, `map`, ...) to a reply; None if it has none."""
     forms = run.host.forms()
     verbatim: Value
     fields: Value

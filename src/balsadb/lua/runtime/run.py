@@ -21,7 +21,7 @@ FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
 
 
 class LibraryState:
-    """Per-run state of the library functions."""
+    """State that the standard library keeps during one run of a script."""
 
     def __init__(self) -> None:
         self.names: dict[Value, int] = {}
@@ -43,19 +43,20 @@ class Run:
     keys: Table | list[bytes | None]
     """The script's KEYS."""
     arguments: Table | list[bytes | None]
-    """The script's ARGV. Library functions receive keys and arguments as parameters instead."""
+    """The script's ARGV. Unset for FCALL, which passes keys and arguments as parameters."""
     environment: Table
     """The globals table. It is set only for scripts that access their environment dynamically."""
 
     def __init__(self, host: Host, steps: int = STEPS_MAX) -> None:
         self.steps = self.steps_max = steps
-        """`steps` is the remaining budget, and `steps_max` the initial one."""
+        """`steps` is the remaining step budget, and `steps_max` the initial one."""
         self.host = host
         self.depth = 0
         """The current call depth."""
         self.is_legacy = host.is_legacy()
         self.looked = 0
-        """Elements that the run's commands have read. A legacy run is charged steps for them instead."""
+        """Number of elements that the script's commands have read. Stays 0 below feature level 4, where each
+        element is charged steps instead."""
         self.answered = 0
         """Total size of the strings in the reply, in bytes."""
         self.resp3 = False
@@ -81,9 +82,7 @@ class Run:
             self.exhaust()
 
     def look(self, items: int) -> None:
-        """Count elements that a command has read, which the size of its arguments and reply may not
-        reflect.
-        """
+        """Count elements that a command has read. Raises LimitExceeded if the script has read too many."""
         self.looked += items
         if self.looked * ITEM_STEPS > self.steps_max:
             text = b"ERR script ended because its commands looked at more than %d elements; nothing was done"
@@ -113,7 +112,7 @@ class Run:
 
     @property
     def notes(self) -> LibraryState:
-        """The per-run state of the library functions, created lazily because most runs don't need it."""
+        """The standard library's state for this run, created lazily because most runs don't need it."""
         if self._notes is None:
             self._notes = LibraryState()
         return self._notes

@@ -46,8 +46,8 @@ def test_again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) 
 def function_of(table: TableWithMetatable) -> Function:
     """Return a function that calls the table's `__call` metamethod.
 
-    Tables don't define Python's `__call__`: it recurses through C, whose depth limit differs between Python
-    versions.
+    Tables don't define Python's `__call__`, because such calls recurse through C, and the C recursion limit
+    differs between Python versions.
     """
 
     def call_table(run: Run, *arguments: Value) -> Value:

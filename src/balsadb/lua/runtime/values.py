@@ -49,12 +49,13 @@ class Table(dict[Value, Value]):
     """A table without a metatable.
 
     Reads and writes are plain dict operations. An element that is set to nil keeps its entry, with None as
-    the value. So a loop can clear elements while it iterates, and skipped entries can be charged for.
+    the value. So a loop can clear elements while it iterates, and iteration can charge steps for the nil
+    entries that it skips.
     """
 
     __slots__ = ("metatable",)
     metatable: Table
-    """Used only while the table's class is TableWithMetatable."""
+    """The table's metatable; set only while the table's class is TableWithMetatable."""
 
     __hash__ = object.__hash__  # type: ignore[assignment]
     __eq__ = object.__eq__

@@ -254,7 +254,7 @@ def tonumber(run: Run, value: Value = ABSENT, base: Value = ABSENT, *_: Value) -
     if digits.lower().strip(_DIGITS[:size]):
         return None
     run.spend_bytes(16 * len(digits))
-    significant = digits.lstrip(b"0") or b"0"  # the digit limit of `int` is a Python setting
+    significant = digits.lstrip(b"0") or b"0"  # leading zeros would count towards `int`'s digit limit
     fits = len(digits) < 4000 and len(significant) <= 64
     number = min(int(significant, size) if fits else 1 << 64, (1 << 64) - 1)
     return float(-number % (1 << 64) if sign == b"-" and number < (1 << 64) - 1 else number)
@@ -309,7 +309,7 @@ def pcall(run: Run, function: Value = ABSENT, *given: Value) -> Value:
         value = caught(run, found)
         run.depth = depth
         if type(value) in TABLES and type(get(value, b"err")) in (bytes, float):
-            value = get(value, b"err")  # as in Redis, where errors used to be strings
+            value = get(value, b"err")  # as in Redis, `pcall` returns an error table as its message
         return FALSE, value
     return (TRUE, *spread(result))
 
@@ -347,7 +347,7 @@ _LEVEL_STEPS: Final = 10
 
 
 def _function_at(run: Run, value: Value, default: int | None) -> Value:
-    """Resolve the first argument of `getfenv` or `setfenv`: a function or a stack level. None for level 0."""
+    """Return the function that `getfenv` or `setfenv` names, directly or by stack level; None for level 0."""
     if type(value) is FunctionType:
         return value
     level = arguments.integer(1, value, default)

@@ -19,7 +19,7 @@ _SHIFT: Final = 6755399441055744.0
 
 
 def _bits(position: int, value: Value) -> int:
-    """Return the lower 32 bits of a number, rounded."""
+    """Round a number to an integer, and return its low 32 bits."""
     if type(value) is float and -_SMALL < value < _SMALL and value == (whole := int(value)):
         return whole & _ALL
     number = to_number(value)

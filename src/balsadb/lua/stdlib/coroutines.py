@@ -1,8 +1,8 @@
 """The `coroutine` library.
 
-In a script that uses coroutines, every function has a twin: a generator version that runs inside them. A twin
-makes its calls through `invoke`, so a nested function can yield the whole coroutine. As in Lua 5.1, it cannot
-yield across a library function or a metamethod.
+In a script that uses coroutines, every function has a twin: a generator version that runs inside coroutines.
+A twin makes its calls through `invoke`, so a nested function can yield the whole coroutine. As in Lua 5.1, a
+coroutine cannot yield across a library function or a metamethod.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def running(run: Run, *_: Value) -> Value:
 
 
 def yield_(run: Run, *values: Value) -> Value:
-    """Raise the error for a yield where none is possible. `invoke` intercepts all valid ones."""
+    """Raise Lua's error for a yield that is not allowed. Valid yields are intercepted by `invoke`."""
     raise LuaError(b"attempt to yield across metamethod/C-call boundary")
 
 

@@ -49,7 +49,7 @@ def format_(run: Run, template: Value = ABSENT, *values: Value) -> Value:
 
 
 def _item(item: re.Match[bytes], position: int, value: Value) -> bytes:
-    """Return one formatted value."""
+    """Format one value according to a conversion specification such as `%5.2f`."""
     flags, width, dot, digits, kind = item.groups()
     if len(flags) > _FLAGS_MAX:
         raise error(b"invalid format (repeated flags)")
@@ -91,7 +91,7 @@ def _sign(is_negative: bool, flags: bytes) -> bytes:
 
 
 def _digits(text: bytes, head: bytes, flags: bytes, precision: int | None, size: int) -> bytes:
-    """Return an integer's digits after its sign or prefix, zero-padded as the format requires."""
+    """Return an integer's sign or prefix followed by its digits, zero-padded as the format requires."""
     if precision is not None:
         text = b"" if precision == 0 and text == b"0" else text.rjust(precision, b"0")
     elif b"0" in flags and b"-" not in flags:

@@ -92,7 +92,7 @@ def min_(run: Run, first: Value = ABSENT, *others: Value) -> Value:
 
 
 def random(run: Run, *bounds: Value) -> Value:
-    """Return the next number of Redis' own generator, which is that of `lrand48`."""
+    """Implement `math.random` with Redis' generator, which is the same as `lrand48`."""
     state = seeded(run.host.seed()) if run.random is None else run.random
     run.random = (state * 0x5DEECE66D + 0xB) & 0xFFFF_FFFF_FFFF
     part = (run.random >> 17) % 0x7FFF_FFFF / 0x7FFF_FFFF

@@ -1,8 +1,8 @@
 """Fast paths, compiled by mypyc, for common calls of the most used library functions.
 
-The library itself is not compiled, because errors find their position through its Python frames. Each
-function here has the same result and step cost as the one it replaces, and delegates to it in every case that
-can fail.
+The library itself is not compiled, because error messages get their source position from its Python frames.
+Each function here has the same result and step cost as the one it replaces, and delegates to the original in
+every case that can fail.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ _ATTEMPT_STEPS: Final = 12
 
 
 def _place(position: int, length: int) -> int:
-    """Convert a string position, which counts from the end if it is negative, to one from the start."""
+    """Convert a negative string position, which counts from the end, to one that counts from the start."""
     return max(position + length + 1 if position < 0 else position, 0)
 
 
@@ -95,8 +95,9 @@ def sub(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = AB
 def _matches(
     run: Run, text: bytes, pattern: Pattern, start: int, bound: bool
 ) -> tuple[int, int, Match] | None:
-    """Return the start, end and captures of the first match at or after `start`. `bound` anchors
-    the pattern.
+    """Return the start, end and captures of the first match at or after `start`.
+
+    If `bound` is true, the pattern is anchored and matches only at `start`.
     """
     for place in range(start, start + 1 if bound else len(text) + 1):
         run.spend(_ATTEMPT_STEPS)
@@ -244,7 +245,8 @@ def _filled(template: bytes, match: Match, start: int, end: int) -> bytes:
             return sign or b"\0"  # after a trailing `%`, Lua reads the terminating NUL
         found = match.text[start:end] if sign == b"0" else match.capture(int(sign) - 1, start, end)
         text = to_string(found) or b""
-        match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)  # before the result is allocated
+        # Charged before the result is allocated.
+        match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)
         return text
 
     return _REFERENCE.sub(fill, template)

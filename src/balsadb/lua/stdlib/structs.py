@@ -112,7 +112,7 @@ def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
             elif kind in b"fd":
                 number = arguments.number(position, value)
                 if number != number:
-                    number = -math.nan  # the sign of a NaN differs between CPUs (rule S4)
+                    number = -math.nan  # pack one fixed NaN, since its sign varies by CPU (rule S4)
                 parts.append(_single(number, order) if kind == b"f" else struct.pack(f"{order}d", number))
             else:
                 parts.append(_integer(arguments.number(position, value), size, order))

@@ -105,7 +105,8 @@ def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
     if len(given) != 2:
         raise error(b"wrong number of arguments to 'insert'")
     place = arguments.integer(2, given[0])
-    run.spend(max(0, 1 - place))  # shifting nils below index 1 takes time, and `put` charges nothing for it
+    # Charge for the positions below 1: shifting their nils takes time, but `put` charges nothing for nil.
+    run.spend(max(0, 1 - place))
     for upper in range(max(end, place), place, -1):
         _set(run, table, upper, get(table, float(upper - 1)))
     _set(run, table, place, given[1])
@@ -129,9 +130,7 @@ def remove(run: Run, value: Value = ABSENT, position: Value = ABSENT, *_: Value)
 
 
 def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> Value:
-    """Sort with exactly Lua's sequence of comparisons, on which the result of an inconsistent order
-    depends.
-    """
+    """Sort with the same comparisons as Lua, so that an inconsistent order function gives the same result."""
     table = arguments.table(1, value)
     size = border(table)
     if order is not ABSENT and order is not None:

@@ -1,8 +1,9 @@
 """Whether a follower applies committed entries at once, or acknowledges the next ones first.
 
-A follower learns of a commit together with the next entries. If it applies at once and that takes longer than
-its fsync, the leader waits: a batch of scripts would run on the leader and then on the follower before the
-next batch commits. Acknowledging first lets both nodes apply in parallel.
+A follower learns of a commit together with the next entries. If applying the committed entries takes longer
+than the fsync of the new ones, the follower's acknowledgement is late: a batch of scripts would run on the
+leader and then on the follower before the next batch commits. Acknowledging first lets both nodes apply in
+parallel.
 """
 
 from __future__ import annotations
@@ -10,11 +11,11 @@ from __future__ import annotations
 from typing import Final
 
 COSTLY_BYTES: Final = 48 * 1024
-"""Applying entries that cost this many written bytes takes longer than an fsync."""
+"""Apply cost, in bytes written, from which applying is assumed to take longer than an fsync."""
 
 
 class ApplyBatching:
-    """Predicts that the next entries cost as much to apply as the last ones."""
+    """Decides whether to defer applying, assuming that the next entries cost as much as the last ones."""
 
     def __init__(self) -> None:
         self.waits = False
@@ -26,5 +27,8 @@ class ApplyBatching:
         self._costly = spent_bytes >= COSTLY_BYTES
 
     def handed(self, may_wait: bool) -> None:
-        """Record a commit. `may_wait`: a log write is starting, and no local client needs the entries."""
+        """Decide whether to defer applying newly committed entries.
+
+        `may_wait` is True if a log write is starting and no local client waits for the entries.
+        """
         self.waits = may_wait and self._costly

@@ -9,8 +9,8 @@ Client turnaround depends on the machine, so the wait lasts as long as commands 
 succession.
 
 A wrong guess adds latency, because clients may pause between commands. So commands wait only if most clients
-of the previous batch had sent again by the time the next one ran. After an unsuccessful wait, waiting backs
-off exponentially.
+of the previous batch had sent again by the time the next batch ran. After a wait that times out, waiting
+backs off exponentially.
 """
 
 from __future__ import annotations
@@ -22,41 +22,44 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
-"""Once this many tenths of the expected commands have arrived, a poll without a new one ends the wait."""
+"""Once this many tenths of the expected commands have arrived, the wait ends at the first poll that finds no
+new command."""
 BACK_SHARE: Final = 3 / 4
-"""Wait only if this fraction of the previously answered clients sent their next command promptly."""
+"""Writes wait for more only if at least this fraction of the previously answered clients sent their next
+command promptly."""
 PATIENCE: Final = 2
 """Longest wait, as a multiple of the previous batch's latency.
 
 A slower client loses less by joining the next batch than all the others would by waiting for it.
 """
 PAUSE_MAX: Final = 255
-"""Maximum backoff: batches proposed without waiting after an unsuccessful wait."""
+"""Maximum backoff: the number of batches proposed without waiting after a wait for clients timed out."""
 
 
 class ClientBatching:
-    """Expects the next commands of the clients that were answered last."""
+    """Decides how long queued writes wait for the next commands of the clients that were just answered."""
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._enough = 0
         """Number of queued commands at which the wait may end; 0 if none are expected."""
         self._all_back = 0
-        """Number of queued commands once every answered client has sent again."""
+        """Number of commands expected in the queue once every answered client has sent its next one."""
         self._seen = 0
         """Number of queued commands at the last poll."""
         self._until_ms = self._since_ms = 0
-        """The deadline of the wait, and the time of the latest reply or arrival."""
+        """The deadline of the wait, and the time at which a batch was last answered or a command arrived."""
         self._pause = 0
-        """Current backoff: batches that won't wait after the next unsuccessful wait."""
+        """The number of batches that will skip waiting if the next wait times out."""
         self._left = 0
-        """Batches that remain of the current backoff."""
+        """The number of batches that still skip waiting, because an earlier wait timed out."""
         self._watched = self._newest = 0
-        """Sequence numbers of the batch whose clients are tracked, and of the newest batch when it ran."""
+        """`_watched` is the sequence number of the batch whose clients are observed for their next write.
+        `_newest` is that of the last batch that had been proposed when `_watched` ran."""
         self._clients = self._back = 0
-        """Connections in the tracked batch, and how many of them have sent a write since."""
+        """Number of connections in batch `_watched`, and how many of them have sent a write since."""
         self._regular = True
-        """True if most clients of the previously tracked batch sent again promptly."""
+        """True if most clients of the last observed batch sent their next write promptly."""
 
     def came(self, order: ConnectionOrder) -> None:
         """Note that a connection has sent a write."""
@@ -74,11 +77,14 @@ class ClientBatching:
         took_ms: int,
         now_ms: int,
     ) -> None:
-        """Note that a batch with these requests was answered after `took_ms`, while `waiting` commands wait.
+        """Record that batch number `batch` was answered, and start expecting its clients' next commands.
 
-        `newest` is the number of the newest batch that was made.
+        The batch had `commands` commands in `requests`, and took `took_ms`. `waiting` is the number of
+        commands queued now, and `newest` the number of the last batch proposed.
         """
-        if batch > self._newest:  # proposed after the tracked batch ran, so its clients had time
+        # This batch was proposed after batch `_watched` ran, so the clients of `_watched` have had time to
+        # send again.
+        if batch > self._newest:
             self._regular = self._back >= BACK_SHARE * self._clients
             self._watched, self._newest, self._clients, self._back = batch, newest, 0, 0
             for request in requests:
@@ -99,7 +105,7 @@ class ClientBatching:
         if not self._enough:
             return Wait.NOT
         more = waiting > self._seen
-        if more:  # more may follow, however slow this machine is
+        if more:  # commands are still arriving, so extend the wait
             self._seen, self._since_ms = waiting, now_ms
         options = self._options
         if waiting < min(self._enough, options.collect_commands_min):

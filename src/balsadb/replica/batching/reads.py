@@ -1,8 +1,9 @@
 """Decides when the queued reads send a ReadIndex request.
 
-A ReadIndex request costs this node and a peer as much as several reads. Under load, reads that arrive while
-one is in flight wait for its response, and then for the answered clients to read again, so that all share the
-next request. A few reads never wait: there is CPU to spare, and waiting would only add latency.
+A ReadIndex request costs this node and a peer as much as several reads. Under load, reads that arrive while a
+request is in flight wait for its response, and then for the answered clients to read again, so that all share
+the next request. Under light load reads never wait: there is CPU to spare, and waiting would only add
+latency.
 """
 
 from __future__ import annotations
@@ -17,21 +18,21 @@ LOOKS_MAX: Final = 8
 
 
 class ReadBatching:
-    """Consulted before each ReadIndex request, and notified of each response."""
+    """Decides whether queued reads wait for more reads, to share one ReadIndex request with them."""
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
         self._together = 0
-        """Reads confirmed or queued at the last ReadIndex response."""
+        """Number of reads that were confirmed or queued when the last ReadIndex response arrived."""
         self._seen = 0
-        """Reads queued at the last poll since that response."""
+        """Number of queued reads at the last poll; reset to 0 by each ReadIndex response."""
         self._looks = 0
-        """Polls that remain before the wait ends."""
+        """Number of turns for which queued reads may still wait for more reads."""
 
     def wait(self, waiting: int, in_flight: int, asked_ms: int | None, now_ms: int) -> Wait:
         """Return how long the `waiting` reads should wait, while `in_flight` reads await a read index.
 
-        `asked_ms` is when the newest unanswered ReadIndex request was sent, or None.
+        `asked_ms` is when the newest unanswered ReadIndex request was sent; None if none is in flight.
         """
         options = self._options
         if (

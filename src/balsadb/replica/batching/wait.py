@@ -1,4 +1,4 @@
-"""The answer to "now, or wait until when?"."""
+"""The result of a batching decision: send now, or wait for more commands."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ class Wait(IntEnum):
     """How long commands wait for others to join their batch."""
 
     NOT = 0
-    """Send them now."""
+    """Don't wait: send the commands now."""
     PROGRESS = 1
-    """Until something in flight completes, which triggers a turn anyway."""
+    """Wait until a payload or log write in flight completes, which triggers a turn anyway."""
     BRIEFLY = 2
-    """Until the next turn, which must come within `return_ms_max` even without an event."""
+    """Wait until the next turn, which must come within `return_ms_max` even without an event."""
     LOOK = 3
-    """Until the next turn, which must follow at once: poll for commands that are arriving right now."""
+    """Wait until the next turn, which must follow at once, to pick up commands that are arriving now."""

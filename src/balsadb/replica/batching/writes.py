@@ -10,11 +10,12 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 LONE_REQUESTS: Final = 2
-"""Up to this many requests don't wait for a batch in flight: alternating would halve their throughput."""
+"""With at most this many requests queued or in flight, writes don't wait for the batch in flight. So few
+clients would only take turns, which would halve their throughput."""
 
 
 class WriteBatching:
-    """Consulted before each batch, and notified when one is proposed or answered."""
+    """Decides whether queued writes wait for more writes, to share one batch with them."""
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
@@ -29,7 +30,7 @@ class WriteBatching:
         """
         if not in_flight:
             return self._clients.wait(commands, now_ms)
-        # Larger batches lower the latency of all clients, including those that wait.
+        # While a batch is in flight, let the next one grow: larger batches lower the latency of all clients.
         options = self._options
         busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
         if busy and commands < options.collect_commands_min and in_flight + requests > LONE_REQUESTS:
