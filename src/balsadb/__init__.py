@@ -112,6 +112,7 @@ def __getattr__(name: str) -> Any:
 def __dir__() -> list[str]:
     from importlib.util import find_spec
 
-    # Let completion list names that aren't loaded yet, but only installed ones: the server is optional.
+    # Offer lazily loaded names for completion, but only if they are installed: the client can be installed
+    # without the server.
     there = [name for name, home in _HOMES.items() if find_spec(home.rpartition(".")[0])]
     return sorted({*globals(), *there})

@@ -1,4 +1,4 @@
-"""Every exception that BalsaDB raises, in one hierarchy ordered by how to handle them.
+"""Every exception that BalsaDB raises, in one hierarchy grouped by how to handle them.
 
     BalsaError
     ├── InvariantError        our bug: the node stops with the error message, never continues
@@ -42,7 +42,7 @@ class LocalFault(BalsaError):
 
 
 class StorageError(LocalFault):
-    """A write, sync, rename or read of a file failed. After it nothing is acknowledged (rule W4)."""
+    """A write, sync, rename or read of a file failed. The node acknowledges nothing more (rule W4)."""
 
 
 class DataError(LocalFault):
@@ -62,7 +62,7 @@ class DataError(LocalFault):
 
 
 class UnknownFormat(LocalFault):
-    """The log holds a batch that this version can't read, so the node stops instead of diverging."""
+    """The log holds a batch of commands in a newer format, so the node stops instead of diverging."""
 
     def __init__(self, version: int, newest: int) -> None:
         self.version = version
@@ -73,9 +73,9 @@ class UnknownFormat(LocalFault):
 
 
 class EntriesLost(LocalFault):
-    """The log lacks entries that this node had acknowledged, as a leader proves.
+    """This node's log lacks entries that it had acknowledged, as the leader's records show.
 
-    `index` is the last entry that the leader counts as durable here.
+    `index` is the last entry that the leader counts as durable on this node.
     """
 
     def __init__(self, index: int, last: int, leader: int) -> None:

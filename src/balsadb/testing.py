@@ -40,7 +40,7 @@ EXIT_WITH_STDIN = "BALSADB_EXIT_WITH_STDIN"
 
 PEER_PORT_OFFSET = 1000
 HTTP_PORT_OFFSET = 2000
-"""With base port 7001: clients at 7001.., peers at 8001.., HTTP at 9001.."""
+"""A node's HTTP port is its client port plus this: 9001 for 7001."""
 
 NODES_MAX = 64
 FREE_PORTS = range(10_000, 32_000)
@@ -50,7 +50,7 @@ It is below the ephemeral range, so that no outgoing connection takes the port o
 """
 
 PORT_SHARES = 16
-"""Number of disjoint shares of `FREE_PORTS`, for tests that run in parallel."""
+"""Number of disjoint subsets into which `FREE_PORTS` is split, for tests that run in parallel."""
 
 LOG_TAIL_BYTES = 4000
 POLL_SECONDS = 0.02
@@ -59,12 +59,12 @@ ASK_SECONDS = 0.5
 
 
 class ClusterError(BalsaError):
-    """A node of a local cluster failed. The message ends with the tail of its log."""
+    """A node of a local cluster failed. The message ends with the tail of the node's log file."""
 
 
 @dataclass(eq=False)
 class LocalNode:
-    """One server of the cluster: its addresses and files, and its process while it has one."""
+    """One server of a local cluster: its addresses, its files, and its process once it is started."""
 
     id: int
     client_address: str
@@ -83,7 +83,7 @@ class LocalNode:
 
     @property
     def pid(self) -> int | None:
-        """The process id, of the last process if none runs now."""
+        """The id of the node's current or most recent process; None if it was never started."""
         return self.process.pid if self.process else None
 
     @property
@@ -97,7 +97,7 @@ class LocalNode:
         return f"exited with status {status}"
 
     def log_tail(self) -> str:
-        """Return the last lines of the log."""
+        """Return the last lines of the node's log file."""
         try:
             with open(self.log_path, "rb") as file:
                 file.seek(0, os.SEEK_END)
@@ -116,11 +116,11 @@ class LocalCluster:
 
     `settings` go into every node's configuration file (`{"heartbeat-ms": 20}`), and `node_settings[a]` only
     into that of node `a`. `dial[a][b]` makes node `a` reach node `b` at another address, such as a proxy that
-    cuts links. `advertise[a]` is the address that clients are given for node `a`. Both may be filled in until
-    the node starts.
+    cuts links. `advertise[a]` is the address that clients are given for node `a`. `dial` and `advertise` may
+    be changed until the node starts.
 
-    With `password`, clients must authenticate: `Clerk(cluster.servers, password=...)`. It is stored in
-    `password_file`, which only its owner can read. If the settings turn on TLS for the client ports, `tls`
+    With `password`, clients must authenticate: `Clerk(cluster.servers, password=...)`. The password is stored
+    in `password_file`, which only its owner can read. If the settings turn on TLS for the client ports, `tls`
     (as for a Clerk) tells this object how to connect to them.
     """
 
@@ -146,7 +146,7 @@ class LocalCluster:
         self._password = password
         self.dial = {a: dict((dial or {}).get(a, {})) for a in range(1, nodes + 1)}
         self._joined: dict[int, str] = {}
-        """For each node added by `join`, the client address that it joins through."""
+        """For each node added by `join`, the client address of the member that it joins through."""
         self.advertise = dict(advertise or {})
         self.tls = tls
         self.node_settings = {node: dict(table) for node, table in (node_settings or {}).items()}
@@ -173,7 +173,7 @@ class LocalCluster:
 
     @property
     def running(self) -> list[LocalNode]:
-        """Nodes whose process lives and is not paused."""
+        """The nodes whose process is alive and not paused."""
         return [node for node in self.nodes.values() if node.running and not node.paused]
 
     def leader(self) -> int | None:
@@ -198,7 +198,7 @@ class LocalCluster:
                         f"{address} is taken, and node {node.id} needs it; choose another base port"
                     )
         for node in chosen:
-            self._forget_process(node)  # one that has ended
+            self._forget_process(node)  # close the pipe to the node's previous process, if any
             self._start(node)
 
     def join(self, node_id: int, through: int | None = None) -> LocalNode:
@@ -340,11 +340,12 @@ class LocalCluster:
         )
 
     def _ports_of_directory(self, nodes: int, base_port: int | None) -> list[tuple[int, int, int]] | None:
-        """Return the ports of the cluster in the directory, if any; its members' addresses are fixed."""
+        """Return the ports of an existing cluster in the directory, which must be reused; None if empty."""
         files = sorted(self.directory.glob("node-*.toml"), key=lambda p: (len(p.name), p.name))
         if not files:
             return None
-        from balsadb.server.config import read_config_file  # people may have edited them
+        # Use the server's parser, since a user may have edited the files.
+        from balsadb.server.config import read_config_file
 
         tables = [read_config_file(file) for file in files]
         ports = [
@@ -389,7 +390,7 @@ class LocalCluster:
 
     def _start(self, node: LocalNode) -> None:
         self._write_config(node)
-        # A variable of the caller's shell, meant for another server or a client, must not leak in.
+        # Don't pass on the caller's BALSADB_* variables, which are meant for another server or a client.
         environment = {k: v for k, v in os.environ.items() if not k.startswith("BALSADB_")}
         environment[EXIT_WITH_STDIN] = "1"
         with open(node.log_path, "ab") as log:
@@ -399,7 +400,7 @@ class LocalCluster:
                 stdout=log,
                 stderr=log,
                 env=environment,
-                # Keep the terminal's Ctrl-C away from the nodes; the parent decides when they stop.
+                # A separate process group keeps Ctrl-C from reaching the nodes; the parent stops them.
                 process_group=0,
             )
         node.paused = False
@@ -430,18 +431,18 @@ def _choose_ports(nodes: int, base_port: int | None, host: str) -> list[tuple[in
 
 
 def _own_ports(worker: str) -> range:
-    """Return the ports to pick from. Each pytest-xdist worker has its own share.
+    """Return the range of ports to pick from, which is disjoint for each pytest-xdist worker.
 
-    Otherwise a worker could take the port of another worker's node while that is briefly down.
+    Otherwise a worker could take the port of another worker's node while that node is briefly down.
     """
     number = worker.removeprefix("gw")
     return FREE_PORTS[int(number) % PORT_SHARES :: PORT_SHARES] if number.isdigit() else FREE_PORTS
 
 
 def is_free(host: str, port: int) -> bool:
-    """Tell whether a server could listen there."""
+    """Tell whether a server could listen on this address."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-        # As servers do: connections of an earlier process that linger in TIME_WAIT do not count.
+        # Set SO_REUSEADDR as servers do, so that old connections in TIME_WAIT don't count as use of the port.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((host, port))

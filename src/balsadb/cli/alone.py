@@ -16,21 +16,21 @@ from balsadb.util.address import is_loopback, parse_address
 
 HOST: Final = "127.0.0.1"
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
-"""The ports of the first node of `balsadb demo`, which a Clerk and `balsadb backup` use by default."""
+"""The default ports, as of node 1 of `balsadb demo`. A Clerk and `balsadb backup` look there by default."""
 PORTS_TRIED: Final = 100
 """Number of consecutive ports to try when the default peer or HTTP port is taken."""
 ASK_SECONDS: Final = 5.0
 """Timeout for asking the cluster which node ids it knows."""
 START_SECONDS: Final = 10.0
-"""How long to wait for the `--join` server to listen, since both may have been started together."""
+"""How long to wait for the `--join` server to listen; it may have been started along with this node."""
 PAUSE_SECONDS: Final = 0.1
 
 OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen")
-"""Any of these flags means a cluster node, so that a mistake can't start a single-node database."""
+"""Settings that mark a node as part of a cluster. Any of them turns off the single-node defaults."""
 
 
 def complete(settings: Mapping[str, object]) -> dict[str, object]:
-    """Return the settings by field name, with defaults for a single node or a local joining node."""
+    """Return `settings` with defaults added, for a single node or for a node that joins a local cluster."""
     given = {name: value for name, value in settings.items() if value is not None}
     if told := given.keys() & set(OF_A_CLUSTER):
         if told == {"join"} and is_loopback([parse_address(str(given["join"]), "--join")]):
@@ -63,12 +63,12 @@ def _beside(given: Mapping[str, object]) -> dict[str, object]:
     if "data_dir" not in given:
         raise UsageError("--data-dir is missing; each node has a directory of its own: write --data-dir DIR")
     meta = _identity(str(given["data_dir"]))
-    # After a failed first start, the id in `META` may since have gone to another node.
+    # If this node's first start failed, another node may since have taken the id in its `META` file.
     if meta is None or meta.unknown:
         node = _next_id(given)
     else:
         node = meta.node_id
-        claim(HOST, _ports(node).values())  # it may not be a member yet; startup reports ports that are taken
+        claim(HOST, _ports(node).values())  # the result is ignored: startup reports ports that are taken
     return {"id": node, **{name: f"{HOST}:{port}" for name, port in _ports(node).items()}, **given}
 
 
@@ -78,11 +78,11 @@ def _ports(node: int) -> dict[str, int]:
 
 
 def _next_id(given: Mapping[str, object]) -> int:
-    """Return an id that the cluster has never used. Claiming an id's ports reserves the id."""
+    """Return a node id that the cluster has never used, and reserve it by claiming the id's ports."""
     first = max(_known_ids(given), default=0) + 1
     ids = range(first, first + PORTS_TRIED)
     for node in ids:
-        # Ask again: the previous holder of the claim may have joined and stopped meanwhile.
+        # Fetch the ids again after claiming: another node may have joined with this id and exited meanwhile.
         if claim(HOST, _ports(node).values()) and node not in _known_ids(given):
             return node
     raise UsageError(
@@ -92,7 +92,7 @@ def _next_id(given: Mapping[str, object]) -> int:
 
 def _known_ids(given: Mapping[str, object]) -> set[int]:
     """Ask the cluster for the ids that its members have or had."""
-    # Imported here, because only a joining node needs them.
+    # These modules are imported late, because only a joining node needs them.
     from balsadb.client.ask import ask, pairs
     from balsadb.client.credentials import make_credentials
     from balsadb.util.password_file import read_password_file
@@ -115,7 +115,7 @@ def _known_ids(given: Mapping[str, object]) -> set[int]:
 
 
 def _began_as(directory: str) -> dict[int, str]:
-    """Return the initial `--cluster` of a single node, whose peer port may not be the default."""
+    """Return the `--cluster` setting of a directory's first start; empty unless it was a single node."""
     meta = _identity(directory)
     if meta is not None and meta.joined:
         raise UsageError(
@@ -127,7 +127,7 @@ def _began_as(directory: str) -> dict[int, str]:
 
 
 def _identity(directory: str) -> Meta | None:
-    """Return a data directory's `META`; None if it is missing or invalid, which startup reports."""
+    """Read a data directory's `META` file; None if it is missing or invalid (startup checks it again)."""
     path = f"{directory}/META"
     with contextlib.suppress(OSError, DataError), open(path, "rb") as file:
         return decode_meta(path, file.read(META_BYTES_MAX))

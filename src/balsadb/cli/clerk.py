@@ -1,4 +1,4 @@
-"""The Clerk of a command, made from its flags."""
+"""Creates the Clerk of a CLI command from the command's flags."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def make_clerk(
     database: int | None = None,
     options: ClerkOptions | None = None,
 ) -> Kind:
-    """Return a Clerk for the servers and the user that a command was given."""
+    """Return a Clerk of class `kind` for the servers and credentials in `contact`."""
     who = contact.credentials
     return kind(
         contact.servers,

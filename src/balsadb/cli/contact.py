@@ -1,8 +1,8 @@
 """How a command reaches the servers: their addresses and its credentials.
 
-A command has one parameter `contact`, and `with_contact` expands it into the flags that all such commands
-share. A password is never an argument, which every user of the machine could read: it comes from a file or
-variable.
+A command has one parameter `contact`, which `with_contact` expands into `--servers`, `--user` and related
+flags. The password comes from a file or an environment variable, because every user of the machine can read
+command-line arguments.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ PasswordFile = Annotated[
 
 
 TLS_SECONDS: Final = 2.0
-"""How long to find out whether a port speaks TLS."""
+"""Timeout for probing whether a port uses TLS."""
 
 
 class MissingFlags(NoServer):
@@ -55,7 +55,7 @@ class MissingFlags(NoServer):
 
 
 def _missing_flags(address: Address, seconds: float) -> str:
-    """Guess which TLS flags a server wants that closed the connection silently; empty if unknown."""
+    """Guess which TLS flags are missing after a server closed the connection silently; "" if unknown."""
     tls = from_environment()
     if tls is None:
         from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
@@ -68,7 +68,7 @@ def _missing_flags(address: Address, seconds: float) -> str:
 
 
 def reason(error: BaseException | str) -> str:
-    """Extract the reason from "no server answers at ... (reason)", or else strip the address."""
+    """Shorten an error message to its reason, such as "connection refused", without the server address."""
     return re.sub(r"^\S+:\d+ ", "", str(error)).rpartition("(")[2].removesuffix(")")
 
 
@@ -77,7 +77,7 @@ class Contact:
     """The server addresses and credentials of a command."""
 
     servers: str | None = None
-    """As given by the flag or variable; None: those of `balsadb demo`."""
+    """The value of `--servers` or BALSADB_SERVERS; None means the addresses of `balsadb demo`."""
     credentials: Credentials | None = None
 
     @property
@@ -87,11 +87,11 @@ class Contact:
 
     @property
     def is_default(self) -> bool:
-        """True if the default addresses are used, not all of which need to have a server."""
+        """True if the default addresses are used. Some of them may legitimately have no server."""
         return self.servers is None and not os.environ.get(SERVERS_VARIABLE)
 
     def ask(self, address: Address, command: Sequence[Word], seconds: float) -> Any:
-        """Ask one server; see `client.ask`. Raises `MissingFlags`, too."""
+        """Query one server, as `client.ask` does. Raises `MissingFlags` if TLS flags are needed."""
         began = time.monotonic()
         try:
             return ask(address, command, seconds, self.credentials)
@@ -101,7 +101,7 @@ class Contact:
             raise
 
     def no_server(self, errors: Iterable[BaseException]) -> ClientError:
-        """Return the exception for the case that every server failed, with one of `errors` each."""
+        """Return the exception to raise when all servers failed; `errors` has one error per server."""
         failures = list(errors)
         if missing := next((error for error in failures if isinstance(error, MissingFlags)), None):
             return missing
@@ -125,7 +125,7 @@ def find_credentials(user: str | None, password_file: str | None) -> Credentials
 
 
 def with_contact(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Give a command flags in the place of its parameter `contact`."""
+    """Replace a command's parameter `contact` with the flags for servers, credentials and TLS."""
 
     def make(servers: str | None, user: str | None, password_file: str | None) -> Contact:
         credentials = find_credentials(user, password_file)
@@ -133,7 +133,7 @@ def with_contact(command: Callable[..., Any]) -> Callable[..., Any]:
             target = find_target(servers)
             credentials = credentials or make_credentials(target.username, target.password)
             if target.tls and from_environment() is None:
-                os.environ[CA_VARIABLE] = "system"  # as a Clerk does
+                os.environ[CA_VARIABLE] = "system"  # like a Clerk, trust the system's CAs for a TLS URL
         return Contact(servers, credentials)
 
     flags = {"servers": Servers, "user": User, "password_file": PasswordFile}
@@ -143,7 +143,7 @@ def with_contact(command: Callable[..., Any]) -> Callable[..., Any]:
 def _replace(
     command: Callable[..., Any], name: str, make: Callable[..., Any], flags: dict[str, Any]
 ) -> Callable[..., Any]:
-    """Replace a parameter of a command by flags that it is made of, where Typer looks for them."""
+    """Replace parameter `name` with `flags` in the signature that Typer reads; `make` builds its value."""
     signature = inspect.signature(command, eval_str=True)
 
     @functools.wraps(command)

@@ -1,7 +1,7 @@
 """get, put, append, del: one call each.
 
-Keys and values are taken as the bytes that the shell passed, whatever the locale makes of them, and values
-are written out unchanged.
+Keys and values are the raw bytes of the command-line arguments, regardless of the locale, and values are
+printed unchanged.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from balsadb.errors import NotApplied, OutcomeUnknown
 
 T = TypeVar("T")
 
-# Discovery is not worthwhile for one call, and a user should not wait when no server listens.
+# For a single call, skip discovering the members and the leader, and fail at once if no server listens.
 ONE_CALL = ClerkOptions(prefer_leader=False, discover=False, fail_fast=True)
 
 
 def get(contact: Contact, seconds: float, database: int | None, key: str) -> bool:
-    """Print a key's value. False: there is no such key."""
+    """Print a key's value, and return whether the key exists."""
     value = _once(contact, seconds, database, lambda clerk: clerk.get(os.fsencode(key)))
     if value is None:
         return False

@@ -1,7 +1,6 @@
-"""demo: a cluster of real server processes on this machine, and a line whenever something changes.
+"""`balsadb demo`: runs a cluster of real server processes locally, and reports elections and exits.
 
-Nothing is simulated: the nodes are processes to be killed, paused and started again with the commands that
-are printed.
+Nothing is simulated: the user can kill and restart the nodes with the commands that the demo prints.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ POLL_SECONDS = 0.1
 
 
 class _Stopped(Exception):
-    """Ctrl-C, or SIGTERM."""
+    """Raised by the signal handler on SIGINT, SIGTERM or SIGHUP."""
 
 
 def demo(nodes: int | None, directory: str | None, base_port: int | None) -> None:
@@ -31,7 +30,7 @@ def demo(nodes: int | None, directory: str | None, base_port: int | None) -> Non
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     there = len(list(Path(directory).glob("node-*.toml"))) if directory is not None else 0
-    # A directory that is used again knows its nodes and ports.
+    # If the directory already holds a cluster, its number of nodes and its ports are the defaults.
     cluster = LocalCluster(
         nodes or there or NODES, directory=directory, base_port=base_port or (None if there else BASE_PORT)
     )
@@ -78,7 +77,7 @@ def _follow(cluster: LocalCluster, leader: int | None) -> None:
             if node.id in alive and not node.running:
                 alive.discard(node.id)
                 _say(f"node {node.id} is gone ({node.exit_text}); start it again: {_start_again(node)}")
-        # Nodes that the user started again are not our children any more, but they answer.
+        # This also asks nodes that the user restarted by hand, which are not our child processes.
         now = cluster.leader()
         if now is not None and now != leader:
             _say(f"node {now} leads")
@@ -98,12 +97,12 @@ def _clerk(cluster: LocalCluster) -> str:
 
 
 def _python() -> str:
-    """Return how the user's shell gets at this very Python."""
+    """Return the shell command that starts this Python interpreter."""
     return "python" if os.environ.get("VIRTUAL_ENV") else _short(Path(sys.executable))
 
 
 def _short(path: Path) -> str:
-    """Write a path from here if that is shorter."""
+    """Return a path relative to the working directory, if that form is shorter."""
     shown = os.path.relpath(path)
     return shown if len(shown) < len(str(path)) else str(path)
 

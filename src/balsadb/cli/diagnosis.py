@@ -1,7 +1,7 @@
 """Diagnoses a cluster from the status that its servers report. No I/O.
 
-Each rule checks one thing and yields the problem and its remedy. Facts are named as in RAFT STATUS and RAFT
-MEMBERS; a fact that a server does not report is not checked.
+Each rule checks one thing and yields the problem and its remedy. A *fact* is a field of the reply to RAFT
+STATUS or RAFT MEMBERS; one that a server does not report is not checked.
 """
 
 from __future__ import annotations
@@ -14,33 +14,33 @@ from typing import Any, Final
 from balsadb.errors import BalsaError
 
 SYNC_SLOW_US: Final = 50_000
-"""A sync that takes longer slows all writes."""
+"""A disk is reported as slow if its 99th percentile of fsync latency reaches this."""
 SYNC_UNFIT_US: Final = 250_000
-"""A leader whose syncs take this long transfers leadership (`slow_write_ms`)."""
+"""The fsync latency at which a leader hands over leadership (the replica option `slow_write_ms`)."""
 TURN_SLOW_US: Final = 100_000
 LAG_MAX: Final = 20_000
-"""Maximum replication lag, in entries."""
+"""A node is reported as lagging if it has more than this many committed entries left to apply."""
 SILENT_MS_MAX: Final = 3_000
 CLOCKS_MS_MAX: Final = 1_000
 LEADER_CHANGES_MAX: Final = 4
-"""Maximum number of leader changes in ten minutes."""
+"""More leader changes than this within ten minutes cause a warning."""
 DISK_FREE_MIN: Final = 0.05
 DISK_FREE_BYTES_MIN: Final = 512 * 1024 * 1024
 LOG_BYTES_MAX: Final = 1 << 30
 RECENT_MS: Final = 600_000
-"""A failed command or a repair is a warning for so long, and then a note."""
+"""A failed command or a repair by snapshot is reported as a warning for this long, and then as a note."""
 MANUAL: Final = 'docs/operations.md, "A command fails, or a node diverges"'
 
 
 class Severity(IntEnum):
-    """How bad it is."""
+    """How serious a finding is."""
 
     NOTE = 0
     """Worth knowing; nothing is wrong."""
     WARNING = 1
-    """Wrong, but the cluster serves."""
+    """Something is wrong, but the cluster still serves clients."""
     BROKEN = 2
-    """The cluster does not serve, or what it says can't be relied on."""
+    """The cluster does not serve clients, or its data can't be trusted."""
 
 
 @dataclass(frozen=True)
@@ -51,12 +51,12 @@ class Finding:
     problem: str
     remedy: str
     trace: str = ""
-    """The traceback of an exception."""
+    """The traceback of the exception that caused the problem, if any."""
 
 
 @dataclass
 class Answer:
-    """What one server said, or why it said nothing."""
+    """One server's replies to RAFT STATUS and RAFT MEMBERS, or the reason why it did not reply."""
 
     address: str
     facts: Mapping[str, Any] | None = None
@@ -73,13 +73,13 @@ class Answer:
 
 @dataclass
 class Cluster:
-    """All answers together, and what follows from them."""
+    """The status replies of all servers, and the view of the cluster derived from them."""
 
     answers: Sequence[Answer]
     nodes: dict[int, Answer] = field(default_factory=dict)
-    """Those that answered, by id."""
+    """The replies of the nodes that answered, by node id."""
     best: Answer | None = None
-    """The leader of the newest term, or else the most up-to-date node; its view of the members is used."""
+    """The best-informed node's reply: the leader of the newest term, or else the most up-to-date node."""
 
     def __post_init__(self) -> None:
         there = [answer for answer in self.answers if answer.facts is not None]
@@ -88,12 +88,12 @@ class Cluster:
 
     @property
     def facts(self) -> Mapping[str, Any]:
-        """What the best informed node says."""
+        """The RAFT STATUS fields of the best-informed node (`best`)."""
         return self.best.facts if self.best is not None and self.best.facts is not None else {}
 
     @property
     def voters(self) -> set[int]:
-        """The voters of both halves of a joint configuration."""
+        """The ids of the voters; during a joint configuration, both the old and the new ones."""
         return {*self.facts.get("voters", ()), *self.facts.get("outgoing_voters", ())}
 
     @property
@@ -103,18 +103,18 @@ class Cluster:
 
     @property
     def majority(self) -> int:
-        """How many voters are needed."""
+        """The number of voters that form a majority."""
         return len(self.voters) // 2 + 1
 
     @property
     def lacks_majority(self) -> bool:
-        """Tell whether too few voters answer to decide anything, and none knows of a leader."""
+        """Tell whether fewer than a majority of the voters answered, and no node knows of a leader."""
         named = any(facts.get("leader") for _, facts in _facts(self))
         return len(self.voters & set(self.nodes)) < self.majority and not named
 
     @property
     def presence(self) -> str:
-        """Say how many voters answer."""
+        """A phrase such as "1 of 3 voters answers, and 2 are needed"."""
         there = len(self.voters & set(self.nodes))
         answer = "answers" if there == 1 else "answer"
         return f"{there} of {len(self.voters)} voters {answer}, and {self.majority} are needed"
@@ -125,12 +125,12 @@ class Cluster:
         return sorted(members - set(self.nodes))
 
     def address_of(self, node: int) -> str:
-        """Return where clients reach a member, as the others say."""
+        """Return a member's client address according to the best-informed node; empty if unknown."""
         told = self.best.members if self.best else ()
         return next((str(m["client_address"]) for m in told if m["id"] == node), "")
 
     def node_at(self, address: str) -> int:
-        """Return the silent member at an address; 0: not known."""
+        """Return the id of the unresponsive member with this client address; 0 if there is none."""
         return next((node for node in self.missing() if self.address_of(node) == address), 0)
 
 
@@ -289,7 +289,7 @@ def _stuck(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _way_on(index: int, waits_for: str, awaited: Sequence[int]) -> tuple[str, str]:
-    """Return why nodes wait at a failed entry, and what to do."""
+    """Return why nodes are stuck at a log entry whose command raised an exception, and the remedy."""
     skip = f"restart all nodes with --skip-entry {index}, which loses that entry's writes ({MANUAL})."
     match waits_for:
         case "snapshot" if awaited:
@@ -568,7 +568,7 @@ def _facts(cluster: Cluster) -> list[tuple[int, Mapping[str, Any]]]:
 
 
 def _alike(cluster: Cluster, *names: str) -> dict[tuple[Any, ...], list[int]]:
-    """Group the nodes that have the first of these facts by the values of all of them."""
+    """Group nodes by their values of the status fields `names`. Skip nodes whose first field is unset."""
     groups: dict[tuple[Any, ...], list[int]] = {}
     for node, facts in _facts(cluster):
         if facts.get(names[0]):

@@ -13,7 +13,7 @@ from balsadb.errors import AuthenticationError
 from balsadb.util.printable import printable
 
 STATUS_OF = {Severity.NOTE: 0, Severity.WARNING: 1, Severity.BROKEN: 3}
-"""Exit status by the worst finding; 2 stands for wrong usage in all commands."""
+"""Exit status for the most severe finding. 2 is skipped, because it means wrong usage in all commands."""
 _COLOURS = {Severity.NOTE: "2", Severity.WARNING: "33", Severity.BROKEN: "31"}
 
 

@@ -13,9 +13,9 @@ from balsadb.errors import AuthenticationError, BalsaError, UsageError
 FAILED = 1
 WRONG_USAGE = 2
 NO_ANSWER = 3
-"""Exit status for "no reply", in commands where FAILED is a result, such as "no such key"."""
+"""Exit status when no server replies, for commands that use FAILED for a result such as "no such key"."""
 INTERRUPTED = 130
-"""What shells use for a command that Ctrl-C ended."""
+"""The conventional exit status after Ctrl-C."""
 
 TRACEBACK = "BALSADB_TRACEBACK"
 """Environment variable that enables tracebacks of unexpected errors."""
@@ -45,7 +45,8 @@ def sentences(failed: int = FAILED) -> Iterator[None]:
     except KeyboardInterrupt:
         raise SystemExit(INTERRUPTED) from None
     except BrokenPipeError:
-        # The reader of our output has left (`... | head -c 1`). Python would complain once more at exit.
+        # Our output pipe was closed (`... | head -c 1`). Redirect stdout, or Python's flush at exit would
+        # print another error.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         raise SystemExit(failed) from None
     except OSError as error:
@@ -65,7 +66,7 @@ def _leave(sentence: str, status: int) -> None:
         # Indent continuation lines, so that untrusted text can't pass for a message of ours.
         say("balsadb: " + sentence.replace("\n", "\n  "), error=True)
         sys.stderr.flush()
-    except OSError:  # keep our exit status: Python would retry the flush at exit and use its own
+    except OSError:  # stderr is broken: redirect it, or the flush at exit would change the exit status
         with suppress(OSError):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
     raise SystemExit(status) from None

@@ -45,9 +45,10 @@ _TLS_FLAGS = {
 
 
 def talks(command: Callable[..., None]) -> Callable[..., None]:
-    """Give a command that talks to servers the flags for TLS.
+    """Add the TLS flags to a command that connects to servers.
 
-    The flags are stored in their environment variables, which all code that opens connections reads.
+    Their values are copied into the BALSADB_TLS_* environment variables, where the connection code reads
+    them.
     """
 
     @functools.wraps(command)

@@ -1,12 +1,10 @@
 """A compact latency histogram, with percentiles accurate to half a percent.
 
-The buckets are those of an HDR histogram: up to 255 ns every nanosecond has its own, and from there on each
-power of two is divided into 128 equal ones. A percentile is the middle of its bucket, so it is off by half a
-bucket at most, which is 1/256 of the value. All durations up to 18 minutes need 4,480 buckets, however many
-there are of them.
+The buckets are those of an HDR histogram: one per nanosecond up to 255 ns, and above that 128 equal buckets
+per power of two. A percentile is reported as the middle of its bucket, so its error is at most 1/256 of the
+value. A fixed 4,352 buckets cover all durations up to 18 minutes.
 
-It is our own because it takes forty lines, while libraries would add a format, a compiler or a dependency to
-the servers too.
+No library is used: this takes forty lines, and a dependency would be installed with every server too.
 """
 
 from __future__ import annotations
@@ -14,7 +12,7 @@ from __future__ import annotations
 from math import ceil
 
 RELATIVE_ERROR = 1 / 256
-"""How far a percentile may be from the true one, as a share of it."""
+"""Maximum relative error of a percentile."""
 DURATION_NS_MAX = (1 << 40) - 1
 """About 18 minutes. Longer durations are clamped to this in percentiles, but not in `max_ns`."""
 
@@ -52,7 +50,7 @@ class Histogram:
         self.max_ns = max(self.max_ns, other.max_ns)
 
     def percentile_ns(self, percent: float) -> float:
-        """Return the duration that `percent` of all did not exceed; 0 when there are none."""
+        """Return the given percentile of the recorded durations; 0 if the histogram is empty."""
         assert 0 <= percent <= 100, percent
         rank = max(1, ceil(self.count * percent / 100))
         seen = 0
@@ -64,7 +62,7 @@ class Histogram:
 
     @property
     def mean_ns(self) -> float:
-        """The mean, which is exact; 0 when there are none."""
+        """The exact mean of the recorded durations; 0 if the histogram is empty."""
         return self.total_ns / self.count if self.count else 0.0
 
 

@@ -1,4 +1,4 @@
-"""inspect: what a data directory holds, for people and for machines."""
+"""`balsadb inspect`: prints the contents of a data directory, as text or JSON."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TERMS_SHOWN = 8
 
 
 def inspect(directory: str, as_json: bool) -> bool:
-    """Show everything but the keys. False: a node would not start on it."""
+    """Print a report on a data directory, without its keys. Return whether a node could start on it."""
     report = _look(directory)
     if as_json:
         print(json.dumps({"sound": report.sound, **_plain(report)}, indent=2))
@@ -74,7 +74,7 @@ _READS: Final = {
 
 
 def get(directory: str, key: str, database: int) -> bool:
-    """Print a string as it is, and of anything else a line for each element. False: there is no such key."""
+    """Print a string value unchanged, or a collection one element per line. Return whether the key exists."""
     name = os.fsencode(key)
 
     with _machine(directory) as machine:
@@ -117,7 +117,7 @@ def _look(directory: str) -> Report:
 
 @contextmanager
 def _machine(directory: str) -> Iterator[StateMachine]:
-    """Yield the state machine, retrying if a running node has replaced the files meanwhile."""
+    """Yield a directory's state machine, retrying if a running node replaces files while they are read."""
     try:
         with ExitStack() as stack:
             for attempt in range(1, LOOKS + 1):
@@ -152,10 +152,11 @@ def _where(report: Report) -> tuple[str, Meta, Current | None]:
 
 
 def _plain(value: Any) -> Any:
-    """Turn a report into what JSON knows: structs by field name, bytes in hex."""
+    """Convert a report to JSON types: structs become dicts, and bytes become hex strings."""
     if isinstance(value, StateMetadata):
         fields = msgspec.structs.asdict(value)
-        # The report has the configuration in decoded form, and digests are already text.
+        # Drop the encoded configuration, which the report also has decoded. Digests are text and need no hex
+        # encoding.
         del fields["configuration"]
         fields["digests"] = {index: digest.decode() for index, digest in value.digests}
         return _plain(fields)
@@ -305,6 +306,6 @@ def _batches(newest: int) -> str:
 
 
 def _quote(key: bytes) -> str:
-    """Write a key on one line, such that different keys look different."""
+    """Format a key as one printable line, escaped so that different keys look different."""
     text = key.decode("utf-8", "backslashreplace") if b"\\" not in key else ""
     return text if text.isprintable() and text else repr(key)[2:-1]

@@ -1,7 +1,7 @@
 """The commands of `balsadb` and their flags.
 
-Every flag is also a variable: `--base-port` is BALSADB_BASE_PORT, which means the same to all commands that
-read it. The work is done elsewhere, and imported only by the command that needs it.
+Flags can also be set by environment variables, such as BALSADB_BASE_PORT for `--base-port`. A variable means
+the same to every command that reads it. Each command imports its implementation only when it runs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ app = typer.Typer(
     no_args_is_help=True,
     add_completion=True,
     pretty_exceptions_enable=False,
-    rich_markup_mode=None,  # plain help: it starts faster, and pipes and copies well
+    rich_markup_mode=None,  # plain-text help starts faster than Rich's, and is easier to pipe and copy
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
 )
 
@@ -47,7 +47,7 @@ Silence = Annotated[
 
 
 def main() -> None:
-    """Run the command line and leave with its status."""
+    """Run the command line, and exit with the command's status."""
     open_standard_streams()
     with sentences():
         app()
@@ -99,7 +99,7 @@ def demo(
 ) -> None:
     """Run a cluster of real processes on this machine.
 
-    It ends with Ctrl-C, or when the terminal closes, and leaves no process behind.
+    The cluster stops on Ctrl-C or when the terminal closes, and leaves no process behind.
 
     \b
     balsadb demo
@@ -129,10 +129,10 @@ def shell(
     ] = False,
     timeout: Seconds = 10.0,
 ) -> None:
-    """Type commands, or run one, or those of standard input.
+    """Run commands from an interactive prompt, from the arguments, or from standard input.
 
-    At a terminal it completes commands, options and keys, and explains a command while you type it. It talks
-    to all servers: when the leader dies, a command takes a moment longer.
+    The prompt completes commands, options and keys, and explains a command while you type it. The shell fails
+    over between servers: when the leader dies, a command only takes a moment longer.
 
     \b
     balsadb shell
@@ -150,8 +150,8 @@ def shell(
 def get(key: Key, contact: Contact, db: Database = None, timeout: Seconds = 10.0) -> None:
     """Print the value of a key.
 
-    Without such a key it prints nothing and ends with status 1. Status 3 means that this could not be found
-    out: no server answers, or none lets you in.
+    If the key does not exist, nothing is printed and the exit status is 1. Status 3 means that the key could
+    not be read: no server answers, or authentication failed.
 
     \b
     balsadb get greeting
@@ -219,7 +219,7 @@ def status(
         bool, typer.Option("--watch", envvar="BALSADB_WATCH", help="Show it again every second.")
     ] = False,
 ) -> None:
-    """Show every server: its role, its term, and how far it has got.
+    """Show every server's role, term and replication progress.
 
     \b
     balsadb status
@@ -236,8 +236,8 @@ def status(
 def doctor(contact: Contact, timeout: Seconds = 2.0, as_json: Json = False) -> None:
     """Say what is wrong with the cluster, and what to do about it.
 
-    Ends with status 0 when nothing is, 1 when something is wrong though the cluster serves, 3 when it does
-    not serve or can't be trusted.
+    The exit status is 0 if nothing is wrong, 1 if something is wrong but the cluster still serves clients,
+    and 3 if it does not serve clients or its data can't be trusted.
 
     \b
     balsadb doctor
@@ -253,8 +253,8 @@ def doctor(contact: Contact, timeout: Seconds = 2.0, as_json: Json = False) -> N
 def digest(contact: Contact, timeout: Seconds = 10.0, as_json: Json = False) -> None:
     """Check that all servers hold the same state.
 
-    The whole replicated state is hashed on every server right after the same log entry. Ends with status 1
-    when two differ or there is nothing to compare, and with 3 when no server answers.
+    Every server hashes its whole replicated state at the same log index. The exit status is 1 if two hashes
+    differ or only one of several servers answers, and 3 if no server answers.
 
     \b
     balsadb digest
@@ -292,8 +292,8 @@ def backup(
 ) -> None:
     """Write all data of a running cluster into a new file.
 
-    Everything that was acknowledged before the command began is in the backup, and it is the state right
-    after one entry of the log. The file is checked before it gets its name.
+    The backup is the state at one log index, and includes every write that was acknowledged before this
+    command began. The file is verified before it is renamed to FILE.
 
     \b
     balsadb backup monday.balsa
@@ -348,13 +348,16 @@ def restore(
     ] = False,
     timeout: Silence = 90.0,
 ) -> None:
-    """Make the data directory of a node of a new cluster from a backup.
+    """Create the data directory for one node of a new cluster from a backup.
 
-    Run it once for every node, each time with the same file, and then start all nodes. The new cluster gets
-    an id of its own, and nodes of the old one are refused. Of a directory or bucket it shows all backups, and
-    takes the newest. If that is damaged or can't be read, or they are of several clusters, it stops: then
-    name the file. Of the data directory of a stopped node it takes any moment that the log still reaches, and
-    changes nothing there. It says of which moment the data is.
+    Run this once for every node, each time with the same file, and then start all nodes. The new cluster gets
+    its own id, and refuses the nodes of the old one.
+
+    Given a directory or bucket, restore lists its backups and takes the newest. If that one is damaged or
+    unreadable, or the backups come from several clusters, it stops and asks you to name a file.
+
+    Given the data directory of a stopped node, restore can recover any point in time that the log still
+    covers, and leaves that directory unchanged. The time of the restored data is printed.
 
     \b
     balsadb restore monday.balsa --id 1 --data-dir /var/lib/balsadb \\
@@ -392,9 +395,9 @@ def export(
     ] = None,
     timeout: Seconds = 60.0,
 ) -> None:
-    """Write all keys and functions into a file that Redis or Valkey can start with.
+    """Write all keys and functions to an RDB file that Redis or Valkey can load.
 
-    Each key is as of the moment at which it is read. For one moment for all, export a restored backup.
+    Keys are read at different times. For a point-in-time export, restore a backup and export that cluster.
 
     \b
     balsadb export dump.rdb
@@ -416,7 +419,7 @@ app.command()(bench)
 def inspect(
     directory: Annotated[str, typer.Argument(metavar="DIR", show_default=False)],
     keys: Annotated[
-        # BALSADB_KEYS is the number of keys for `balsadb bench`.
+        # This flag's variable is not BALSADB_KEYS, because `balsadb bench` uses that for its number of keys.
         bool,
         typer.Option("--keys", envvar="BALSADB_KEYS_PRINTED", help="Print the keys, one on each line."),
     ] = False,
@@ -441,10 +444,10 @@ def inspect(
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Show what a data directory holds: identity, log, state, damage. Never writes; the node may run.
+    """Show a data directory's identity, log, state and any damage. Read-only, so the node may be running.
 
-    Keys and values are as of the last entry that this node knows to be committed. Ends with 1 when a node
-    would not start on the directory.
+    Keys and values are as of the last entry that this node knows to be committed. The exit status is 1 if a
+    node could not start on the directory.
 
     \b
     balsadb inspect /var/lib/balsadb
@@ -455,7 +458,8 @@ def inspect(
     """
     from balsadb.cli import inspect as commands
 
-    # The flag's variable in 0.1.0. Any other value is meant for `balsadb bench`.
+    # Version 0.1.0 read `--keys` from BALSADB_KEYS, so still accept a true value there. Other values are key
+    # counts for `balsadb bench`.
     keys = keys or os.environ.get("BALSADB_KEYS", "").strip().lower() in ("1", "true", "t", "yes", "y", "on")
     if get is not None:
         sound = commands.get(directory, get, db or 0)
@@ -491,11 +495,11 @@ def sim(
         typer.Option(envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"),
     ] = None,
 ) -> None:
-    """Run simulated clusters, with faults, and check every promise.
+    """Run simulated clusters with injected faults, and check their safety and liveness.
 
-    A seed decides everything: cluster, faults and clients. The same seed always gives the same run. Ends
-    with 0 when all passed, 10 when a promise was broken, 11 when a healed cluster stood still, and 12 when a
-    node crashed.
+    A seed determines the cluster, the faults and the clients, so the same seed always gives the same run. The
+    exit status is 0 if all runs passed, 10 after a safety violation, 11 if a cluster made no progress after
+    its faults ended, and 12 if a node crashed.
 
     \b
     balsadb sim --seed 42

@@ -1,4 +1,4 @@
-"""status and digest: the same question to every server, side by side."""
+"""`balsadb status` and `balsadb digest`: query every server, and show the replies side by side."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LOOK_SECONDS = 2.0
 WATCH_SECONDS = 1.0
 PIPE_COLUMNS = 200
 
-# Fields of RAFT STATUS that a status shows, in this order. Truth values travel as 1 and 0.
+# The numeric fields of RAFT STATUS that `balsadb status --json` prints, in this order.
 NUMBERS = (
     "id",
     "term",
@@ -53,7 +53,7 @@ Row = dict[str, Any]
 
 
 def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None:
-    """Show every server's role and how far it is."""
+    """Show every server's role and replication progress."""
     if not watch:
         rows = _status_rows(answers_of(contact, seconds))
         print_json({"servers": rows}) if as_json else _print(_status_table(rows))
@@ -68,12 +68,12 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
     with Live(_status_table(_status_rows(answers_of(contact, seconds))), auto_refresh=False) as live:
         while True:
             time.sleep(WATCH_SECONDS)
-            # Keep watching even when no server answers: that is what the user wants to see.
+            # Keep watching even when no server answers, so that the table shows the outage.
             live.update(_status_table(_status_rows(survey(contact, seconds))), refresh=True)
 
 
 def digest(contact: Contact, seconds: float, as_json: bool) -> bool:
-    """Compare the whole state of all servers at one point of the log. False: they differ."""
+    """Compare the servers' state digests at one log index, and return whether they are verified as equal."""
     found = answers_of(contact, min(seconds, LOOK_SECONDS))
     addresses = [parse_address(answer.address) for answer in found]
     first, index, expected = _first_digest(contact, addresses, seconds)
@@ -173,5 +173,5 @@ def _verdict(row: Row, expected: str) -> str:
 def _print(table: Table) -> None:
     from rich.console import Console
 
-    # In a pipe or a file a row must stay one line.
+    # When the output is a pipe or a file, use a large width so that rows don't wrap.
     Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_COLUMNS).print(table)

@@ -1,4 +1,4 @@
-"""Output of commands. All of it goes through here, so that untrusted text can't control the terminal."""
+"""Output of the CLI commands, escaped so that untrusted text can't control the terminal."""
 
 from __future__ import annotations
 
@@ -24,5 +24,5 @@ def say_columns(rows: Iterable[Sequence[str]]) -> None:
 
 
 def print_json(value: object, indent: int | None = 2) -> None:
-    """Print a value for programs, as JSON."""
+    """Print a value as JSON."""
     print(json.dumps(value, indent=indent))

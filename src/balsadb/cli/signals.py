@@ -10,15 +10,16 @@ from types import FrameType
 from typing import Final
 
 SIGNALLED: Final = 128
-"""Shells add the number of the signal to this: 143 after SIGTERM, 129 after SIGHUP."""
+"""Base of the exit status after a signal, as in shells: 143 after SIGTERM, 129 after SIGHUP."""
 
 
 @contextmanager
 def stopped_like_ctrl_c() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP do what SIGINT does at that moment; the exit status tells which it was.
+    """Make SIGTERM and SIGHUP call the current SIGINT handler, and exit with 128 plus the signal number.
 
-    So under `asyncio.run` they cancel the main task. Only the first one counts: `timeout` and systemd send
-    two, and the second must not break off the clean-up. A signal that is ignored, as by `nohup`, stays so.
+    Under `asyncio.run` that handler cancels the main task. Only the first signal counts: `timeout` and
+    systemd send two, and the second must not interrupt the cleanup. A signal that is already ignored, as
+    under `nohup`, stays ignored.
     """
     received: list[int] = []
 
@@ -27,7 +28,7 @@ def stopped_like_ctrl_c() -> Iterator[None]:
             return
         received.append(number)
         interrupt = signal.getsignal(signal.SIGINT)
-        if not callable(interrupt):  # a shell's background job ignores SIGINT
+        if not callable(interrupt):  # there is no handler: a shell's background job ignores SIGINT
             raise KeyboardInterrupt
         interrupt(signal.SIGINT, frame)
 

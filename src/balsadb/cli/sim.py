@@ -1,4 +1,4 @@
-"""`balsadb sim`: run simulated clusters and tell what broke."""
+"""`balsadb sim`: runs simulated clusters and reports their failures."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Kind, Outcome, describe, run_many, run_seed
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
-"""Exit status by the worst outcome; a safety violation is worse than a liveness failure."""
+"""The exit status for each outcome. With several runs, the most severe outcome decides (`SEVERITY`)."""
 SEVERITY = (Kind.SAFETY, Kind.CRASH, Kind.LIVENESS)
 REPORTED_MAX = 5
 """Number of failures that are reported in full; the others are only listed."""
 
 
 def sim(seed: int | None, runs: int | None, minutes: float | None, trace: bool, jobs: int | None) -> None:
-    """Run one seed, or many."""
+    """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
     if runs is None and minutes is None:

@@ -1,7 +1,7 @@
 """Makes sure that the standard streams are open.
 
-A supervisor may close them. The next file opened would then get one of their descriptors, and log lines would
-go into that file; or a library would abort the process when asked to close a standard stream.
+A process supervisor may close them. The next file opened would then get descriptor 0, 1 or 2. Log lines could
+end up in that file, or a library could abort the process when asked to close it.
 """
 
 from __future__ import annotations
@@ -22,5 +22,5 @@ def open_standard_streams() -> None:
             os.set_inheritable(opened, True)
             setattr(sys, name, open(opened, "w" if number else "r", closefd=False))  # noqa: SIM115
     if isinstance(sys.stdout, TextIOWrapper):
-        # A file's name need not be text, and not every terminal knows every character.
+        # File names may be invalid UTF-8, and the terminal's encoding may lack some characters.
         sys.stdout.reconfigure(errors="backslashreplace")

@@ -25,23 +25,23 @@ from balsadb.util.address import format_address, parse_address
 
 THREADS_MAX = 16
 EXPLAIN_SECONDS = 1.0
-"""How long a server may take to help with the explanation of a failure."""
+"""Timeout of the status queries that `explain` sends to find the cause of a failed call."""
 
 
 def survey(contact: Contact, seconds: float) -> list[Answer]:
-    """Return what every server says of itself, those that were given first."""
+    """Return the status of every server: the configured ones first, then the members that they report."""
     addresses = contact.addresses
     answers = _ask_each(contact, addresses, seconds)
     cluster = Cluster(answers)
     further = []
     for node in cluster.missing():
-        with suppress(UsageError):  # else it has not told its address
+        with suppress(UsageError):  # the member may not have advertised a client address
             address = parse_address(cluster.address_of(node))
             if address not in addresses:
                 further.append(address)
     answers += _ask_each(contact, further, seconds)
     if contact.is_default and cluster.nodes:
-        # A cluster need not have all the nodes of `balsadb demo`.
+        # The default addresses are only guesses, so omit those that neither answer nor belong to a member.
         return [answer for answer in answers if answer.facts or cluster.node_at(answer.address)]
     return answers
 
@@ -88,7 +88,7 @@ def ask_all(
 
 
 def text_of(value: Any) -> str:
-    """Return what a server sent as text."""
+    """Convert a value from a server's reply to `str`."""
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 
 
@@ -107,7 +107,8 @@ def _ask(contact: Contact, address: Address, seconds: float) -> Answer:
         took = time.monotonic() - began
         if not isinstance(facts.get("id"), int):
             raise ProtocolError("it is no BalsaDB server")
-        with suppress(CommandError):  # a user may have permission for STATUS but not MEMBERS
+        # The user may have ACL permission for RAFT STATUS but not for RAFT MEMBERS.
+        with suppress(CommandError):
             members = contact.ask(address, ["RAFT", "MEMBERS"], seconds)
             answer.members = [_plain(member) for member in members or ()]
     except (ClientError, ProtocolError) as error:

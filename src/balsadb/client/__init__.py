@@ -32,7 +32,7 @@ _HOMES = {
 
 
 def __getattr__(name: str) -> Any:
-    # A blocking program or a one-shot command should not pay for importing asyncio.
+    # `Clerk` is imported lazily, so that synchronous programs don't pay for importing asyncio.
     if name in _HOMES:
         from importlib import import_module
 

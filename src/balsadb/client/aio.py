@@ -93,7 +93,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._turns = Turns()
         self._timer: asyncio.Handle | None = None
         self._wakes_at = 0.0
-        """When the timer fires. Kept here because uvloop's handle has no `when` for a time in the past."""
+        """When `_timer` fires. Stored because uvloop's timer handle lacks `when()` for a time in the past."""
         self._turn_is_due = False
         self._others: list[Clerk[Any]] = []
         """Secondary clients for blocking commands, each with its own connection and session."""
@@ -197,7 +197,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             await self._close()
         elif loop.is_running():
             closing = asyncio.run_coroutine_threadsafe(self._close(), loop)
-            # Use a timeout, because that loop may stop at any moment.
+            # Wait with a timeout, because the Clerk's own event loop may stop before it has finished closing.
             await asyncio.wait([asyncio.wrap_future(closing)], timeout=2 * self._core.options.close_timeout)
         else:
             for clerk in self, *self._others:
@@ -287,8 +287,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _wait(self, wait: Wait) -> Any:
         """Run a blocking command on a secondary client, so that other calls can continue.
 
-        It needs its own connection because replies come in order, and its own session because its unanswered
-        sequence number would soon stall the session's window.
+        The command needs its own connection, because later replies would queue behind its reply. It needs its
+        own session, because a session allows only a limited number of writes after its oldest unanswered one.
         """
         clock = self._here().time
         other = self._idle.pop() if self._idle else self._another()
@@ -304,7 +304,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             raise
         except BaseException:
             self._others.remove(other)
-            other._stop()  # closing the connection keeps the server from popping an element for it
+            other._stop()  # close the connection, so that the server pops no element for the cancelled call
             raise
         self._idle.append(other)
         return reply
@@ -340,11 +340,12 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         return await self._run(as_transaction(parts)) if parts else []
 
     def _here(self) -> asyncio.AbstractEventLoop:
-        """Return the running event loop. Raises UsageError unless it is the one of the first call."""
+        """Return the Clerk's event loop, fixed by the first call. Raises UsageError if used from another."""
         if self._loop is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
             tell_when_forked(self)
-        # Before Python 3.12 `get_running_loop` makes a system call, which is too slow for every command.
+        # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system
+        # call and is too slow for every command.
         elif not self._loop.is_running() or self._thread != get_ident():
             raise UsageError(
                 "a Clerk belongs to the process and event loop in which it was first used; make another one"
@@ -384,7 +385,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         for call in core.finished():
             future: asyncio.Future[Any] = call.owner
             if future.done():
-                continue  # cancelled in this very turn
+                continue  # the caller cancelled the call in this same event loop iteration
             if call.error is None:
                 future.set_result(call.reply)
             else:
@@ -448,7 +449,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             connection.transport.abort()
 
     def connection_made(self, connection: _Connection) -> None:
-        """A connection is open. (Called by `_Connection`.)"""
+        """Tell the core that a connection is open. Called by `_Connection`."""
         assert self._loop is not None
         self._opening.pop(connection.number, None)
         self._open[connection.number] = connection
@@ -456,13 +457,13 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._turn()
 
     def data_received(self, number: int, data: bytes) -> None:
-        """Bytes arrived. (Called by `_Connection`.)"""
+        """Pass received bytes to the core. Called by `_Connection`."""
         assert self._loop is not None
         self._core.received(number, data, self._loop.time())
         self._turn()
 
     def connection_lost(self, number: int, error: Exception | None) -> None:
-        """A connection ended. (Called by `_Connection`.)"""
+        """Tell the core that a connection has closed. Called by `_Connection`."""
         assert self._loop is not None
         self._open.pop(number, None)
         reason = describe_failure(error) if isinstance(error, OSError) else "the server closed the connection"

@@ -50,7 +50,7 @@ class Line:
         except OSError as error:
             raise NoServer(f"no server answers at {self._where} ({describe_failure(error)})") from None
         if credentials is not None:
-            # Await the AUTH reply, so that no command reaches a server that doesn't know the password.
+            # Wait for the reply to AUTH, so that no command is sent to a server that rejects the login.
             try:
                 self._exchange(credentials.encoded(), deadline)
             except BaseException:
@@ -86,7 +86,7 @@ class Line:
     def interrupt(self) -> None:
         """Abort a call in which another thread is blocked."""
         with suppress(OSError):
-            # Bypass the TLS layer, which is in use.
+            # Shut down the raw socket, because the blocked thread is using the TLS layer.
             socket.socket.shutdown(self._connection, socket.SHUT_RDWR)
 
     def close(self) -> None:
@@ -133,7 +133,7 @@ def ask(
 
 
 def is_refusal(error: OSError) -> bool:
-    """Tell whether the server rejected the TLS handshake, which a TLS 1.3 client learns only later."""
+    """Tell whether `error` is a rejected TLS handshake, which TLS 1.3 reports only after connecting."""
     if type(error).__module__ != "ssl":
         return False
     from balsadb.util.tls import REFUSALS

@@ -110,7 +110,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _own_sockets(self) -> Sockets:
         """Return this process's `Sockets`, creating new ones after a fork."""
         sockets = self._sockets
-        if sockets.process != os.getpid():  # also catches forks that bypass Python's hooks, as in uWSGI
+        # Comparing pids also catches forks that bypass Python's fork hooks, as in uWSGI.
+        if sockets.process != os.getpid():
             sockets._let_go()
             sockets = self._sockets = sockets.successor.setdefault(None, self._make_sockets())
         return sockets
@@ -237,8 +238,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _wait(self, wait: Wait) -> Any:
         """Run a blocking command on a secondary client, so that other threads can continue.
 
-        It needs its own connection because replies come in order, and its own session because its unanswered
-        sequence number would soon stall the session's window.
+        The command needs its own connection, because later replies would queue behind its reply. It needs its
+        own session, because a session allows only a limited number of writes after its oldest unanswered one.
         """
         self._check_open()
         other = self._take_idle()
@@ -256,7 +257,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             raise
         except BaseException:
             self._others.remove(other)
-            other._let_go()  # closing the connection keeps the server from popping an element for it
+            # Close the connection, so that the server pops no element for the interrupted call.
+            other._let_go()
             raise
         self._idle.append(other)
         return reply
@@ -292,7 +294,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         sockets = self._own_sockets()
         if not sockets.is_entered:
             return sockets.call(commands, deadline)
-        # Re-entered from a signal handler or `__del__`. The interrupted call can't continue until we return,
-        # so use temporary sockets.
+        # A signal handler or `__del__` has interrupted a call in this thread. That call can't continue until
+        # we return, so use separate, temporary sockets.
         with contextlib.closing(self._make_sockets()) as others:
             return others.call(commands, deadline)

@@ -58,12 +58,12 @@ class ClerkOptions:
     session_ttl: float = 60.0
     """How long an idle session lives on the servers. The Clerk renews it after a third of this time."""
     close_timeout: float = 1.0
-    """How long `close` waits for the session to be closed. Otherwise the session expires on its own."""
+    """How long `close` waits for the reply to SESSION CLOSE. An unclosed session expires on its own."""
     fail_fast: bool | None = None
     """Fail as soon as no server is reachable, instead of retrying until the deadline.
 
-    None fails fast only before the first successful contact, only for errors such as a wrong port, and never
-    with `timeout=None`.
+    With None, a call fails fast only if no server has ever replied, every connection error looks permanent
+    (such as a wrong port), and the Clerk's `timeout` is not None.
     """
     calls_max: int = 65_536
     """Maximum number of pending calls; further calls raise `NotApplied` at once."""
@@ -76,7 +76,7 @@ class ClerkOptions:
 
 @dataclass(frozen=True)
 class Connect:
-    """Open a connection; report `connected(number)` or `connect_failed(number)`."""
+    """Tells the frontend to open a connection, and to report `connected` or `connect_failed` to the core."""
 
     number: int
     address: Address
@@ -84,23 +84,23 @@ class Connect:
 
 @dataclass(frozen=True)
 class Send:
-    """Write bytes to a connection. They count as sent from now on, even if the write fails."""
+    """Tells the frontend to write bytes to a connection. They count as sent even if the write fails."""
 
     number: int
     data: bytes = field(repr=False)
-    """Left out of `repr`, because it may contain a password and values."""
+    """The bytes to write. Left out of `repr`, because they may contain a password or user data."""
 
 
 @dataclass(frozen=True)
 class Close:
-    """Close a connection, or stop connecting. No event about it is expected; late ones are ignored."""
+    """Tells the frontend to close a connection or stop connecting. The core ignores later events about it."""
 
     number: int
 
 
 @dataclass(frozen=True)
 class Probe:
-    """Check over a new connection whether a server requires TLS; report `probed(number, ...)`.
+    """Tells the frontend to check whether a server requires TLS, and to report `probed` to the core.
 
     Issued when the server closed plaintext connection `number` without sending anything.
     """
@@ -155,19 +155,19 @@ class Call:
         self.then = then
         """Completion callback, for the core's internal calls."""
         self.early = b""
-        """For a transaction, the first error reply before EXEC's, which caused it to be discarded."""
+        """For a transaction, the first error reply to MULTI or a queued command; empty if there was none."""
         self.reason = ""
         """Why the last attempt failed; empty if none has."""
         self.session: Session | None = None
-        """The session in which it was sent."""
+        """The session in which this write was sent; None for other calls, and before it is sent."""
         self.sequence = 0
-        """The sequence number in that session; 0 before the call is sent."""
+        """The write's sequence number in `session`; 0 before it is sent."""
         self.first_sent = 0.0
-        """When it was sent for the first time."""
+        """When the call was first sent; 0 before that."""
         self.is_open = False
         """True if an attempt ended with an unknown outcome (rule S3)."""
         self.done = False
-        """True: `reply` or `error` is final, or the caller has given up."""
+        """True once `reply` or `error` is final, or the caller has given up."""
         self.reply: Any = None
         """The reply, if `error` is None."""
         self.error: ClientError | None = None
@@ -175,7 +175,7 @@ class Call:
 
 
 class Before:
-    """Placeholder for a reply that precedes EXEC's: that of MULTI or of a queued command."""
+    """Stands in `Link.sent` for the reply to a transaction's MULTI or to one of its queued commands."""
 
     __slots__ = ("call",)
 
@@ -209,15 +209,15 @@ class Link:
         self.to_leader = to_leader
         """True for a connection to the leader, which replaces the current one once it is open."""
         self.is_open = False
-        """True once calls may be sent: it is connected, and logged in if there is need."""
+        """True once calls may be sent: the connection is established, and AUTH and SELECT have succeeded."""
         self.greetings = 0
-        """Handshake replies (AUTH, SELECT) that are still outstanding."""
+        """Number of handshake replies (AUTH, SELECT) that are still outstanding."""
         self.heard = False
-        """True once anything was received."""
+        """True once any bytes were received on this connection."""
         self.lost = ""
         """Why the connection closed; set while the server is being probed for TLS."""
         self.heard_at = 0.0
-        """When something was last received, or when the first of the waiting calls was sent."""
+        """Start of the current silence: the last receipt of data, or the first send after being idle."""
         self.sent: deque[Call | Before | None] = deque()
-        """The calls that await replies, in order. None is the core's own CLUSTER SLOTS query."""
+        """The calls that await replies, in order. A None entry is the core's own CLUSTER SLOTS query."""
         self.parser = ReplyParser()

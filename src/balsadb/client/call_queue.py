@@ -1,8 +1,8 @@
 """The calls of a Clerk between their submission and their result, and the session in which its writes run.
 
-A call is in one place at a time: in one of the two queues here, or in flight on a connection of the core.
-`CallQueue` knows nothing of connections. It decides which calls can be sent, takes the result of each
-attempt, and decides what the caller is told (rule S3, see `core.py`).
+A call is either in one of the two queues here, or in flight on a connection of `ClerkCore`. `CallQueue` knows
+nothing of connections. It decides which calls can be sent, handles the result of each attempt, and decides
+what the caller is told (rule S3, see `core.py`).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class CallQueue:
     def __init__(self, options: ClerkOptions, random: Random, server_selector: ServerSelector) -> None:
         self.options = options
         self.session: Session | None = None
-        """The session of new writes; None: the next write opens one."""
+        """The session for new writes. If None, the next write opens one."""
         self.closed = False
         self.count = 0
         """Number of pending calls."""
@@ -46,8 +46,9 @@ class CallQueue:
         """A lower bound on the deadlines of all pending calls."""
         self._random = random
         self._server_selector = server_selector
-        self._waiting: deque[Call] = deque()  # may be sent as soon as there is a connection
-        self._held: deque[Call] = deque()  # writes without a sequence number, and calls ordered after them
+        self._waiting: deque[Call] = deque()  # calls that can be sent once there is a connection
+        # Writes that still need a sequence number, and calls that must be sent after them.
+        self._held: deque[Call] = deque()
         self._finished: list[Call] = []
         self._bytes = 0
         self._session_trouble = ""  # why no session could be opened
@@ -90,13 +91,14 @@ class CallQueue:
     def end_session(self, now: float, owner: Any = None) -> Call | None:
         """Close the session on the servers, if it is open and idle.
 
-        Returns the call to wait for before `close()`. A session that is not closed ends after its ttl.
+        Returns the SESSION CLOSE call, if any, to wait for before `close()`. An unclosed session expires
+        after its TTL.
         """
         session = self.session
         if self.closed or session is None or not session.id or not session.is_idle:
             return None
         session.is_over, self.session = True, None
-        # Not worth a second attempt on another server.
+        # Kind.PLAIN keeps SESSION CLOSE from being retried after a lost reply; the session expires anyway.
         closing = command(Kind.PLAIN, b"SESSION", b"CLOSE", session.id)
         call = Call(closing, Kind.PLAIN, now + self.options.close_timeout, owner)
         self._admit(call, self._waiting)
@@ -108,7 +110,7 @@ class CallQueue:
         return not (self._waiting or self._held)
 
     def finished(self) -> list[Call]:
-        """Return the calls that got a result since the last time."""
+        """Return the calls that have finished since this method was last called."""
         finished, self._finished = self._finished, []
         return finished
 
@@ -150,7 +152,8 @@ class CallQueue:
         """
         self._now = now
         if now >= self.first_deadline:
-            # Calls in flight go first: one may be the SESSION OPEN that queued calls wait for.
+            # Time out the calls in flight first: if one is SESSION OPEN, its failure explains why queued
+            # writes time out.
             for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._unanswered(call, f"{where} did not answer in time"))
@@ -184,7 +187,7 @@ class CallQueue:
         elif isinstance(call.error, CommandError) and call.error.code == "SESSIONEXPIRED":
             self._expired(session)
         else:
-            # Probably no leader is known, so retry a little later.
+            # The renewal failed, probably because there is no leader, so retry a little later.
             session.retry_at = self._now + session.ttl / (4 * RENEWALS)
 
     def _open_session(self) -> None:
@@ -214,7 +217,7 @@ class CallQueue:
         self._session_trouble = f"no session could be opened: {call.reason or call.error}"
         if isinstance(call.error, CommandError):
             self.session = None
-            # The server rejected the session, so the held writes would wait in vain.
+            # The server rejected SESSION OPEN, so fail the writes that wait for a session.
             held, self._held = self._held, deque()
             for waiting in held:
                 if not waiting.done:
@@ -227,7 +230,10 @@ class CallQueue:
             self.session = None
 
     def _detach_from_session(self, call: Call) -> bool:
-        """Detach a write from its expired session. If its outcome is unknown, fail it and return False."""
+        """Detach a write from its expired session, and return whether it may be resent in a new one.
+
+        If an earlier attempt has an unknown outcome, the write fails with `SessionExpired` instead.
+        """
         if call.is_open:
             text = "the session ended before the outcome could be learned; the write may have happened"
             self._fail(call, SessionExpired(f"{text}: {call.reason}"))
@@ -276,7 +282,7 @@ class CallQueue:
                 calls.append(call)
 
     def succeed(self, call: Call, reply: Any) -> None:
-        """Take the answer to a call."""
+        """Complete a call with its successful reply."""
         call.reply = reply
         session = call.session
         if session is not None and call.first_sent > session.renewed_at:
@@ -302,7 +308,7 @@ class CallQueue:
             call.session.answered(call.sequence)
 
     def refused(self, call: Call, text: bytes) -> Verdict:
-        """Handle an error reply, and return what it says about the attempt.
+        """Handle an error reply to a call, and return its classification.
 
         Afterwards the call is either done or due for a retry.
         """
@@ -325,7 +331,7 @@ class CallQueue:
         if verdict is Verdict.DONE:
             self._fail(call, ReplyLost(words))
         elif verdict in _REJECTED_UNRUN and call.is_open and call.kind is not Kind.READ:
-            # rule S3: this attempt was refused, an earlier one may have happened.
+            # This attempt was rejected, but an earlier one may have taken effect (rule S3).
             self._fail(
                 call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}")
             )
@@ -336,14 +342,14 @@ class CallQueue:
         return verdict
 
     def take_before(self, call: Call, reply: Any) -> bool:
-        """Handle a reply that precedes EXEC's. Return False if it is neither OK, QUEUED nor an error."""
+        """Handle the reply to MULTI or a queued command. Return False unless it is OK, QUEUED or an error."""
         if isinstance(reply, ErrorReply):
             call.early = call.early or reply.text
             return True
         if reply in (OK, QUEUED):
             return True
         if not call.done:
-            # Whatever it is, commands may have been run outside of a transaction and its session.
+            # After an unexpected reply, the commands may have run outside the transaction and its session.
             self._fail(call, OutcomeUnknown(f"the server answered {reply!r} inside a transaction"))
         return False
 
@@ -373,14 +379,14 @@ class CallQueue:
         return [*self._waiting, *self._held]
 
     def _unanswered(self, call: Call, reason: str) -> ClientError:
-        """The error for a call that was sent and got no answer."""
+        """Return the error for a call that was sent and got no reply."""
         reason = self._explain(reason)
         if call.kind is Kind.READ:
             return NotApplied(f"no answer: {reason}")
         return OutcomeUnknown(f"the write was sent and may have happened, or may happen yet: {reason}")
 
     def _gave_up(self, call: Call, why: str = "") -> ClientError:
-        """The error for a call that waits for its next attempt (rule S3)."""
+        """Return the error for a queued call that will not be tried again (rule S3)."""
         if call.is_open:
             return self._unanswered(call, why or call.reason)
         if why:

@@ -18,7 +18,7 @@ class Change(NamedTuple, Generic[Text]):
     revision: int
     """The change's position in the log. Changes made atomically share a revision."""
     key: Text | None
-    """The key, or None if a whole database was flushed or swapped; then read all keys again."""
+    """The key. None means that a whole database was flushed or swapped, so all keys must be read again."""
     type: str
     """The key's type: string, hash, list, set, zset or stream, or none if it was deleted."""
     value: Text | None

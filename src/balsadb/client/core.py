@@ -2,12 +2,12 @@
 
 A frontend feeds it events and performs its actions:
 
-    submit, abandon              a caller wants something, or no longer
-    connected, connect_failed    what became of a `Connect`
-    probed                       what became of a `Probe`
-    received, lost               what an open connection brought
+    submit, abandon              a caller starts a call, or gives it up
+    connected, connect_failed    the result of a `Connect`
+    probed                       the result of a `Probe`
+    received, lost               an open connection delivered bytes, or closed
     tick                         the time `wake_at()` has come
-    actions() -> Connect | Send | Close | Probe, in this order to be carried out
+    actions() -> Connect | Send | Close | Probe, to be performed in the order returned
     finished() -> calls whose `reply` or `error` is now known
 
 Time is an argument (seconds of any monotonic clock) and randomness is injected, so a test can play out every
@@ -52,7 +52,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.util.address import format_address
 
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
-"""Every node answers it at once, with all members, the leader first."""
+"""The query for the cluster's members. Any node answers it locally, and lists the leader first."""
 
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
@@ -73,18 +73,19 @@ class ClerkCore:
         secure: bool = False,
         database: int = 0,
     ) -> None:
-        """`secure` is True if the connections use TLS."""
+        """Create a core. `secure` is True if the connections use TLS."""
         self.options = options
         greetings = [] if credentials is None else [credentials.encoded()]
         self._greetings = greetings + ([encode("SELECT", database)] if database else [])
         """The AUTH and SELECT commands of a new connection. Nothing else is sent until they succeed."""
-        self._shut_out: dict[Address, CommandError] = {}  # rejected handshakes since the last accepted one
+        # Errors from AUTH or SELECT, by server; cleared when a handshake succeeds.
+        self._shut_out: dict[Address, CommandError] = {}
         self.server_selector = ServerSelector(servers, options, random)
         self.call_queue = CallQueue(options, random, self.server_selector)
         self.retries = 0
-        """Attempts beyond the first of each call, so far."""
+        """Total number of times that a call was sent again."""
         self.moves = 0
-        """Changes of the connection that carries new calls, so far."""
+        """Number of times that the core has switched to another connection for new calls."""
         self._links: dict[int, Link] = {}
         self._current: Link | None = None
         self._actions: list[Action] = []
@@ -93,7 +94,7 @@ class ClerkCore:
         self._secure = secure
         self._speak_tls: dict[Address, bool] = {}  # TLS probe results, by server
         self._asked_at = -inf
-        self._now = -inf  # of the latest event
+        self._now = -inf  # the time of the latest event
 
     # ------------------------------------------------------------------ what callers want
 
@@ -116,18 +117,19 @@ class ClerkCore:
     def end_session(self, now: float, owner: Any = None) -> Call | None:
         """Close the session on the servers, if it is idle and a connection is open.
 
-        Returns the call to wait for before `close()`. A session that is not closed ends after its ttl.
+        Returns the SESSION CLOSE call, if any, to wait for before `close()`. An unclosed session expires
+        after its TTL.
         """
         if self._current is None or not self._current.is_open:
             return None
         return self.call_queue.end_session(now, owner)
 
     def finished(self) -> list[Call]:
-        """Return the calls that got a result since the last time."""
+        """Return the calls that have finished since this method was last called."""
         return self.call_queue.finished()
 
     def close(self) -> None:
-        """End every call and close every connection."""
+        """Fail all pending calls, and close all connections."""
         self.call_queue.closed = True
         for link in list(self._links.values()):
             self._discard(link, "the Clerk was closed")
@@ -136,7 +138,7 @@ class ClerkCore:
     # ------------------------------------------------------------------ what connections report
 
     def connected(self, number: int, now: float) -> None:
-        """The connection is open."""
+        """Report that connection `number` is established."""
         self._now = now
         link = self._links.get(number)
         if link is None:
@@ -148,7 +150,7 @@ class ClerkCore:
             self._opened(link)
 
     def _opened(self, link: Link) -> None:
-        """Calls may be sent over the connection."""
+        """Mark a connection as ready for calls, now that its handshake is complete."""
         link.is_open = True
         self.server_selector.reached(link.address)
         self._shut_out.clear()
@@ -205,14 +207,14 @@ class ClerkCore:
     def _not_let_in(self, link: Link, refusal: ErrorReply) -> None:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
-            # Still try the other servers: during a password rotation, they change one at a time.
+            # Try the other servers before failing: during a password rotation, some may accept this password.
             chooses = self._greetings[-link.greetings].find(b"SELECT", 0, 16) > 0
             self._shut_out[link.address] = CommandError(words) if chooses else AuthenticationError(words)
         self._actions.append(Close(link.number))
         self.connect_failed(link.number, words, self._now)
 
     def received(self, number: int, data: bytes, now: float) -> None:
-        """Bytes arrived."""
+        """Report bytes received on connection `number`."""
         self._now = now
         link = self._links.get(number)
         if link is None:
@@ -237,7 +239,7 @@ class ClerkCore:
         return link is not None and bool(link.sent)
 
     def expects(self, number: int) -> Call | Before | None:
-        """Return the call that the next reply belongs to; None for the core's own query."""
+        """Return the call that the next reply belongs to; None if it answers the core's CLUSTER SLOTS."""
         return self._links[number].sent[0]
 
     def answered(self, number: int, reply: Any, now: float) -> None:
@@ -254,7 +256,7 @@ class ClerkCore:
             self.server_selector.heard(link.address)
 
     def _take(self, link: Link, replies: Iterable[Any]) -> None:
-        """Take the answers to what was sent."""
+        """Match replies to the calls sent on a connection, and complete or requeue those calls."""
         call_queue, sent = self.call_queue, link.sent
         again: list[Call] = []
         failed = answered = False
@@ -279,7 +281,7 @@ class ClerkCore:
                     answered = True
                 again.append(what)
                 if what.command.led and verdict in _NOT_EXECUTED and not reply.text.startswith(b"EXECABORT"):
-                    # This connection may still be inside MULTI.
+                    # The error was not EXECABORT, so the connection may still be inside MULTI. Drop it.
                     self._break(link, f"a transaction was answered {what.reason}")
                     break
             else:
@@ -294,7 +296,7 @@ class ClerkCore:
             self._forget(link)
 
     def lost(self, number: int, reason: str, now: float) -> None:
-        """An open connection ended."""
+        """Report that an established connection has closed."""
         self._now = now
         link = self._links.get(number)
         if link is None:
@@ -309,7 +311,7 @@ class ClerkCore:
             self.probed(number, speaks_tls, now)
 
     def left(self, number: int, reason: str, now: float) -> None:
-        """Report that the frontend closed a connection itself, which is no failure of the server."""
+        """Report that the frontend closed a connection itself, which does not count as a server failure."""
         self._now = now
         if (link := self._links.get(number)) is not None:
             self._discard(link, reason, closed=True)
@@ -330,7 +332,7 @@ class ClerkCore:
         if link.is_open or link.sent:
             self._break(link, reason, closed=True)
         else:
-            self.connect_failed(link.number, reason, self._now)  # it closed during the handshake
+            self.connect_failed(link.number, reason, self._now)  # the connection closed during the handshake
 
     def _is_not_understood(self, link: Link) -> None:
         """Requeue the calls sent in plaintext to a TLS server, which can't have run any of them."""
@@ -378,7 +380,7 @@ class ClerkCore:
 
     def _in_flight(self) -> list[tuple[Call, str]]:
         """Return the calls that were sent, each with its server."""
-        # A timed-out call stays in `sent`, so that its late reply is not matched to the next call.
+        # A timed-out call stays in `Link.sent`, so that its late reply is not matched to the next call.
         return [
             (call, format_address(*link.address))
             for link in self._links.values()
@@ -469,7 +471,7 @@ class ClerkCore:
         self.server_selector.failed(address, self._now, again)
         for link in self._links.values():
             if link.to_leader:
-                # A connection to the leader is already being made.
+                # A connection to the leader is already being opened, so use the leader next.
                 self.server_selector.candidate = link.address
 
     def _use(self, link: Link) -> None:
@@ -479,7 +481,7 @@ class ClerkCore:
         self.server_selector.candidate = link.address
 
     def _retire_current(self) -> None:
-        """Send nothing more on the current connection; it stays until its answers are in."""
+        """Stop sending on the current connection, which stays open until its pending replies arrive."""
         link, self._current = self._current, None
         if link is not None and link.number in self._links and not link.sent:
             self._forget(link)

@@ -16,7 +16,7 @@ class Credentials:
     username: str | None = None
 
     def encoded(self) -> bytes:
-        """Return the command that logs in."""
+        """Return the encoded AUTH command."""
         if self.username is None:
             return encode("AUTH", self.password)
         return encode("AUTH", self.username, self.password)

@@ -13,26 +13,26 @@ from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
 ARGUMENTS_MAX = 65_536
-"""Arguments of one command, as the server counts them."""
+"""The server's limit on the number of arguments of one command."""
 ARGUMENT_BYTES_MAX = 8 * 1024 * 1024
-"""Bytes of one argument: the largest value."""
+"""The server's limit on the size of one argument, and so of a value."""
 COMMAND_BYTES_MAX = 16 * 1024 * 1024
-"""Bytes of one command. The server closes the connection on a longer one, and with it every other call."""
+"""The server's limit on the size of a command. A larger one makes the server close the connection."""
 
 ONCE_ARGUMENTS = 4
-"""Arguments that a session adds to a command: ONCE, the session id, and two sequence numbers."""
+"""Number of arguments that a session adds to a write: ONCE, the session id, and two sequence numbers."""
 ONCE_BYTES = 4096
 """A generous bound on the bytes that the ONCE arguments take."""
 TRANSACTION_COMMANDS_MAX = 65_536
-"""Commands of one transaction, as the server counts them."""
+"""The server's limit on the number of commands in one transaction."""
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
-"""Bytes of all commands of one transaction."""
+"""The server's limit on the total size of the commands in one transaction."""
 
 Word = str | bytes | int
 """A key, value or argument as a caller may pass it. `str` is sent as UTF-8.
 
-This type is for type checkers only. Compiled functions take `object`, because mypyc would otherwise reject a
-`bytearray`, and with another message than `to_bytes`.
+This type is for type checkers only. Functions that mypyc compiles take `object` instead. Otherwise mypyc's
+runtime type check would reject a `bytearray`, and preempt the clearer error of `to_bytes`.
 """
 
 READS = frozenset(
@@ -58,7 +58,7 @@ All other commands are treated as data writes.
 """
 
 RAFT_READS = frozenset(b"STATUS MEMBERS DIGEST HELP".split())
-"""Forms of RAFT that change nothing. (RAFT DIGEST goes through the log but leaves the data as it is.)"""
+"""RAFT subcommands that change no data. (RAFT DIGEST adds a log entry, but is still safe to retry.)"""
 
 CONNECTION_STATE = frozenset(
     b"ASKING AUTH CLIENT DISCARD EXEC HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY "
@@ -67,15 +67,15 @@ CONNECTION_STATE = frozenset(
 )
 """Commands that change connection state.
 
-A Clerk shares its connection among callers and may replace it at any time, so these would affect other
-callers or be lost silently.
+A Clerk shares its connection among callers and may replace it at any time. So such state would affect other
+callers, or be lost silently.
 """
 
 TIMEOUT_AT = {
     **dict.fromkeys(b"BLMOVE BLPOP BRPOP BRPOPLPUSH BZPOPMAX BZPOPMIN".split(), -1),
     **dict.fromkeys(b"BLMPOP BZMPOP".split(), 1),
 }
-"""Blocking commands, each with the position of its timeout argument in seconds."""
+"""Blocking commands with a timeout in seconds, each with the index of that argument (-1: the last)."""
 BLOCKING_READS = frozenset((b"XREAD", b"XREADGROUP"))
 """Blocking commands whose timeout follows BLOCK, in milliseconds."""
 
@@ -86,7 +86,7 @@ class Kind(Enum):
     """Whether a command may be retried after its reply was lost."""
 
     READ = 1
-    """Idempotent, so it is retried. This includes the commands that open and renew a session."""
+    """An idempotent command, which is simply retried. This includes SESSION OPEN and SESSION KEEPALIVE."""
     ONCE = 2
     """A write in a session, which is retried with the same sequence number and runs once."""
     PLAIN = 3
@@ -107,19 +107,19 @@ class Command:
         self.lead = lead
         """For a transaction, what is sent before EXEC: MULTI and the queued commands."""
         self.led = led
-        """Number of replies that precede this command's own."""
+        """Number of replies to a transaction's MULTI and queued commands; 0 for a single command."""
         self.size = len(lead) + len(body)
         """Approximate encoded size in bytes."""
         self.seconds = 0.0
         """How long the command may block on the server."""
 
     def encoded(self) -> bytes:
-        """Return what goes over the wire outside a session."""
+        """Return the command in RESP, without a session's ONCE wrapper."""
         return b"%b*%d\r\n%b" % (self.lead, self.count, self.body)
 
 
 def to_bytes(word: object) -> bytes:
-    """Return what goes over the wire for a key, value or argument."""
+    """Convert a key, value or argument to bytes. Raises UsageError for an unsupported type."""
     if type(word) is bytes:
         return word
     if isinstance(word, str):
@@ -137,7 +137,7 @@ def bulk(word: bytes) -> bytes:
 
 
 def encode(*words: object) -> bytes:
-    """Encode one command, refusing what the server would answer by closing the connection."""
+    """Encode one command. Raises UsageError if it exceeds the server's size limits."""
     argv = [word if type(word) is bytes else to_bytes(word) for word in words]
     return b"*%d\r\n%b" % (len(argv), _body(argv))
 
@@ -149,7 +149,7 @@ def command(kind: Kind, *words: object) -> Command:
 
 
 def transaction(commands: Sequence[Command]) -> Command:
-    """Return the commands as one that runs in a session, all or nothing."""
+    """Combine commands into one MULTI/EXEC transaction, which runs in a session."""
     lead = b"".join([MULTI, *(one.encoded() for one in commands)])
     if len(lead) > TRANSACTION_BYTES_MAX:
         raise UsageError(f"a transaction has at most {TRANSACTION_BYTES_MAX:,} bytes, not {len(lead):,}")
@@ -197,9 +197,10 @@ def classify(words: tuple[object, ...]) -> Kind:
 
 
 def to_python(reply: Reply) -> Any:
-    """Return an answer in Python's own types; an error inside an array becomes a `CommandError` value."""
+    """Convert a reply to plain Python types; an error reply becomes a `CommandError` value, not raised."""
     match reply:
-        # The common case first: compiled code looks up the other classes by name.
+        # The built-in types come first: they are the most common, and mypyc matches the other classes more
+        # slowly.
         case bytes() | int() | None:
             return reply
         case Status(text):

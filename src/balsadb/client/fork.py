@@ -1,7 +1,7 @@
 """Fork safety: connections, sessions and locks belong to the process that created them.
 
-A child inherits copies of them. Using those would steal the parent's replies and corrupt its requests. So
-their holders are notified in the child, before anything else runs there.
+A forked child inherits copies of them. Using those copies would steal the parent's replies and corrupt its
+requests. So each object that holds such resources is notified in the child, right after the fork.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class Holder(Protocol):
     def _let_go(self) -> None:
         """Abandon the resources, without sending anything to the server and without taking a lock.
 
-        A lock may be held by a thread that only the parent has.
+        In a forked child, a lock may be held forever by a thread that exists only in the parent.
         """
 
 
@@ -25,7 +25,7 @@ _holders: WeakSet[Holder] = WeakSet()
 
 
 def tell_when_forked(holder: Holder) -> None:
-    """Have `holder._let_go()` called in every child that this process gets while the holder lives."""
+    """Register `holder`, weakly, to have its `_let_go()` called in every forked child of this process."""
     _holders.add(holder)
 
 

@@ -37,7 +37,7 @@ Servers: TypeAlias = "str | Iterable[str] | None"
 
 
 class Settings(TypedDict, total=False):
-    """The keyword arguments of a Clerk that don't affect its type parameter."""
+    """The keyword arguments of a Clerk, except `decode_responses`, which determines its type parameter."""
 
     timeout: float | None
     options: ClerkOptions | None

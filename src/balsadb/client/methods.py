@@ -6,8 +6,8 @@
 
 A function that returns an operation becomes a method that runs it. `clerk.llen("l")` returns an `int` on a
 `BlockingClerk` and a coroutine on a `Clerk`; on a `Batch` it queues the operation and returns the batch. The
-`__get__` overloads tell type checkers so. Each class defines how operations are run and gets plain functions
-when it is created, so that calls don't go through a descriptor.
+`__get__` overloads tell type checkers so. When one of the three classes is created, `CommandHost` replaces
+the descriptors with plain functions, which are faster to call.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ AnyBatch = TypeVar("AnyBatch", bound="Batch[Any]")
 
 
 class Method(Generic[P, T]):
-    """A method that runs the operation which the function returns."""
+    """Decorator that turns a function returning an `Operation` into a method that runs the operation."""
 
     def __init__(self, make: Callable[Concatenate[Any, P], Operation[T]]) -> None:
         self.make = make
@@ -46,9 +46,10 @@ class Method(Generic[P, T]):
 
 
 class Scan(Generic[P, T]):
-    """A method that iterates over the results of a cursor-based command.
+    """Decorator for a method that iterates over the results of a cursor-based command.
 
-    The function returns a factory from cursor to operation. Each operation returns (next cursor, page).
+    The decorated function returns a callable that builds the operation for a given cursor. Each operation's
+    result is (next cursor, page).
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class CommandHost:
         super().__init_subclass__()
         own = vars(cls)
         for kind, run in (Method, own.get("_as_method")), (Scan, own.get("_as_scan")):
-            if run is None:  # a user's subclass, which inherits the functions
+            if run is None:  # this class inherits the methods, or does not support this kind
                 continue
             for base in cls.__mro__:
                 for name, found in list(vars(base).items()):

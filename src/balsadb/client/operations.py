@@ -1,6 +1,7 @@
 """The operations behind the frontends' methods: for each, a command and a parser for its reply.
 
-The frontends declare the argument types. Here they are `object`; `encoding.Word` says why.
+The frontends declare the argument types. Here arguments are typed as `object`, so that mypyc adds no runtime
+type checks (see `encoding.Word`).
 """
 
 from __future__ import annotations
@@ -43,9 +44,9 @@ class Wait:
         """Position of the timeout among the arguments."""
         self._per_second = per_second
         self.seconds = seconds
-        """The total timeout; infinity for none."""
+        """The total timeout; infinity to block forever."""
         self.is_whole = b"$" in words or "$" in words
-        """True if the wait must not be split, since reissuing would miss data, as with XREAD from `$`."""
+        """True if the timeout must not be split, because reissuing could miss data (XREAD from `$`)."""
 
     def command(self, seconds: float) -> Command:
         """Return the command with a timeout of `seconds`: at least 1 ms, because 0 blocks forever."""
@@ -56,7 +57,7 @@ class Wait:
         return made
 
     def rounds(self, options: ClerkOptions, clock: Callable[[], float]) -> Iterator[Command]:
-        """Yield the command again and again, with partial timeouts, until the total timeout is over."""
+        """Yield copies of the command with shorter timeouts, until the total timeout is used up."""
         longest = inf if self.is_whole else min(options.wait_interval, options.session_ttl / RENEWALS)
         end, left = clock() + self.seconds, self.seconds
         yield self.command(min(left, longest))
@@ -90,11 +91,11 @@ class Operation(Generic[T]):
     def __init__(self, command: Command, read: Callable[[Any], T], reply_optional: bool = False) -> None:
         self.command = command
         self.read = read
-        """Turns the answer into what the caller gets."""
+        """The function that converts the reply into the caller's result."""
         self.reply_optional = reply_optional
         """True if the reply carries no information, so that `ReplyLost` counts as success."""
         self.wait: Wait | None = None
-        """Set for a blocking command; the frontend then sends `wait.rounds` instead of `command`."""
+        """For a blocking command, its `Wait`, whose `rounds` the frontend sends instead of `command`."""
         self.patience = inf
         """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
 
@@ -171,7 +172,7 @@ def increment(key: object, by: object = 1) -> Operation[int]:
 
 
 def compare_and_set(key: object, old: object, new: object, ttl: object = None) -> Operation[bool]:
-    """Set a key if it has a certain value; `None` for the old value means that there must be no such key."""
+    """Set `key` to `new` if its value is `old`; an `old` of None requires that the key does not exist."""
     condition = (b"NX",) if old is None else (b"IFEQ", old)
     return Operation(command(Kind.ONCE, b"SET", key, new, *condition, *_expiry(ttl)), _is_something)
 
@@ -199,12 +200,15 @@ def _read_scan(reply: Any) -> tuple[int, Iterable[Any]]:
 
 
 def execute(*words: object) -> Operation[Any]:
-    """Any command that does not change the state of a connection."""
+    """Build the operation for any command that does not change connection state."""
     return _operation(classify(words), list(words), to_python)
 
 
 def ask(read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:
-    """Build an operation for `commands/`. Floats are allowed, and `read` gets the `to_python` reply."""
+    """Build an operation for the methods in `commands/`.
+
+    Arguments may be floats. `read` gets the reply after conversion by `to_python`.
+    """
     argv = [name, *[repr(word).encode() if type(word) is float else word for word in words]]
     kind = Kind.READ if name in READS else Kind.ONCE
     return _operation(kind, argv, lambda reply: read(to_python(reply)))

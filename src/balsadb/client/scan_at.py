@@ -1,7 +1,7 @@
-"""A scan at a revision, which omits the keys that `watch` reports from that revision on.
+"""Implements `scan(at=revision)`, which omits the keys that changed after that revision.
 
-Servers keep no old versions. So after each page the Clerk reads the change feed up to that moment, and yields
-only the keys of the page that have not changed.
+`watch(since=revision)` reports the omitted keys. Servers keep no old versions, so after each SCAN page the
+Clerk reads the change feed up to the present, and drops the changed keys from the page.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.client.operations import Operation
 from balsadb.errors import CommandError
 
 _SPECIAL: Final = re.compile(rb"[*?\[\\]")
-"""The glob characters, the first of which ends a pattern's literal prefix."""
+"""Matches the special characters of a glob. A pattern's literal prefix ends at the first of them."""
 _MORE: Final = 1
 """A dummy cursor that tells the caller to continue the scan."""
 _DATABASE_REPLACED: Final = (
@@ -36,7 +36,7 @@ class ScanAt:
         self._revision = revision
         self._changed: set[bytes] = set()
         self._reached = revision
-        """`_changed` holds the keys changed after the scan's revision, up to revision `_reached`."""
+        """The revision up to which the change feed has been read into `_changed`."""
         self._cursor = 0
         self._keys: Iterable[bytes] | None = None
         """The keys of the current page, until they are yielded."""

@@ -2,7 +2,8 @@
 
 A Clerk starts with the configured servers and discovers the other members, so it keeps working even when all
 the original ones have been replaced. A configured address is trusted more than a discovered one, since it may
-go through a proxy or NAT. It is dropped only if the cluster once listed it as a member and no longer does.
+go through a proxy or NAT. A configured address is dropped only if the cluster once listed it as a member and
+no longer does.
 """
 
 from __future__ import annotations
@@ -39,20 +40,21 @@ class ServerSelector:
         self.servers = list(self.given)
         """All servers, the configured ones first."""
         self.candidate = self.servers[0]
-        """The one to use next."""
+        """The server to try next."""
         self.paused_until = -inf
-        """Nothing is tried before this time."""
-        # Reset whenever a command gets a final reply:
-        self._unreachable: dict[Address, Failure] = {}  # the last attempts to connect that failed
-        self._answering: set[Address] = set()  # servers that answered, be it only with an error
-        self._tried: set[Address] = set()  # failed since the last successful connect
+        """End of the current backoff; no connection is attempted before this time."""
+        # The next three fields are cleared when a command gets a final reply.
+        self._unreachable: dict[Address, Failure] = {}  # the latest connection failure, by server
+        self._answering: set[Address] = set()  # servers that have replied, even if only with an error
+        # Servers that failed to connect since the last successful connection.
+        self._tried: set[Address] = set()
         self._options = options
         self._random = random
         self._failures = 0  # consecutive failures without a reply in between
         self._members: set[Address] = set()  # addresses that the cluster has listed as members
 
     def failed(self, address: Address, now: float, again: bool = False) -> None:
-        """Move on to the next server, or retry this one if `again`. Back off after each full round."""
+        """Move on to the next server, or retry this one if `again`. Back off once all have failed in turn."""
         servers = self.servers
         if again and address in servers:
             self.candidate = address
@@ -74,7 +76,7 @@ class ServerSelector:
             self._tried.clear()
 
     def not_reached(self, address: Address, reason: str, lasting: bool) -> None:
-        """No connection to a server could be made. A `lasting` reason will not go away soon."""
+        """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""
         self._unreachable[address] = Failure(reason, lasting)
         self._answering.discard(address)
         self._tried.add(address)
@@ -98,7 +100,7 @@ class ServerSelector:
         self._tried.clear()
 
     def is_out_of_reach(self, lasting: bool = False) -> bool:
-        """Tell whether every server has failed to connect; with `lasting`, each for a lasting reason."""
+        """Tell whether connecting has failed for every server; with `lasting`, in a way likely to persist."""
         return all(
             one in self._tried and (self._unreachable[one].lasting or not lasting) for one in self.servers
         )
@@ -139,9 +141,9 @@ class ServerSelector:
 
 
 def read_members(reply: object) -> list[Address]:
-    """Read the nodes of the first range in an answer to CLUSTER SLOTS, the leader first.
+    """Return the members' addresses from a reply to CLUSTER SLOTS, the leader first.
 
-    Whatever else was answered gives an empty list.
+    Any other reply gives an empty list.
     """
     found: list[Address] = []
     match reply:

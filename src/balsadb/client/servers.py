@@ -26,7 +26,8 @@ Found = TypeVar("Found")
 class Turns:
     """Rotates the resolved addresses of a host name, so that each attempt starts with the next one.
 
-    Otherwise an address that never answers would use up every attempt's timeout, and hide the others.
+    Otherwise a first address that never answers would use up every attempt's timeout, and the other addresses
+    would never be tried.
     """
 
     def __init__(self) -> None:
@@ -47,7 +48,7 @@ class Target:
     username: str | None = None
     password: str | None = field(default=None, repr=False)
     tls: bool = False
-    """True if the URL's scheme requires TLS; False leaves it unspecified."""
+    """True if the URL's scheme requires TLS. False does not forbid TLS."""
     database: int = 0
     names_database: bool = field(default=False, compare=False)
 
@@ -138,15 +139,16 @@ def is_lasting(error: OSError) -> bool:
 
 
 def describe_failure(error: OSError) -> str:
-    """Say in a few words why a connection could not be made or ended."""
+    """Return a short phrase that says why a connection failed or closed."""
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, socket.gaierror):
         return "unknown host name"
     if isinstance(error, ConnectionRefusedError):
-        return "connection refused"  # with several addresses per name, asyncio's own message differs
+        # asyncio's own message is different if the host name has several addresses.
+        return "connection refused"
     if type(error).__module__ == "ssl":
-        from balsadb.util.tls import describe  # ssl was imported to get here
+        from balsadb.util.tls import describe  # this import is cheap, because `ssl` is already loaded
 
         return describe(error)
     return (error.strerror or str(error) or type(error).__name__).lower()

@@ -1,11 +1,11 @@
 """The client side of a session: the sequence numbers of its writes, and its lifetime (rules S1 to S3).
 
-    opening --id--> open --SESSIONEXPIRED, or too long unheard--> over
+    opening --id--> open --SESSIONEXPIRED, or not renewed in time--> over
 
 The Clerk sends a random nonce, from which the servers derive the session id. So opening is idempotent, and an
 id is never reused. Every write carries its sequence number and the lowest number that still awaits a reply.
-Below that, the servers discard replies and reject writes, so that a delayed duplicate can't run after its
-caller was told something else.
+For numbers below that one, the servers discard the stored replies and reject writes. So a delayed duplicate
+can't run after its call has finished.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.client.encoding import Command, bulk
 from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
-"""Renewals per time to live, so that one may fail."""
+"""How often a session is renewed within its TTL, so that it survives one failed renewal."""
 
 
 class Session:
@@ -58,14 +58,14 @@ class Session:
         self._open: set[int] = set()
 
     def opened(self, id: bytes, asked_at: float) -> None:
-        """Note the id that the database made."""
+        """Record the session id that SESSION OPEN returned."""
         self.id = id
         self.renewed_at = asked_at
         self._head = bulk(b"ONCE") + bulk(id)
 
     @property
     def has_room(self) -> bool:
-        """Tell whether the window of unanswered writes allows another sequence number."""
+        """Tell whether the next sequence number is within `SESSION_WINDOW` of the oldest unanswered one."""
         return self._next < self._lowest + SESSION_WINDOW
 
     @property
@@ -75,7 +75,7 @@ class Session:
 
     @property
     def lowest(self) -> int:
-        """The lowest number without an answer, or the next one when all have theirs."""
+        """The lowest unanswered sequence number, or the next unused one if all writes are answered."""
         return self._lowest
 
     def renew_at(self) -> float:
@@ -108,7 +108,7 @@ class Session:
         )
 
     def answered(self, sequence: int) -> None:
-        """Note that the answer to this number is not needed any more."""
+        """Record that the write with this sequence number no longer awaits a reply."""
         self._open.discard(sequence)
         while self._lowest < self._next and self._lowest not in self._open:
             self._lowest += 1

@@ -1,8 +1,8 @@
 """The socket I/O of `BlockingClerk`, shared by all threads of a process.
 
-It only performs the core's actions and waits for events. One of the threads that await a reply acts as the
-worker and does the I/O for all; the others sleep until their reply is in or they become the worker. So many
-threads share one connection, and no background thread is needed.
+This module only performs the actions of `ClerkCore` and waits for events. One of the threads that await a
+reply acts as the worker and does the I/O for all; the others sleep until their reply is in or they become the
+worker. So many threads share one connection, and no background thread is needed.
 
 A signal handler or `__del__` can interrupt a thread anywhere, even while it holds the lock, and then use the
 Clerk itself. To detect this re-entry, `Sockets` tracks which threads are inside it.
@@ -42,7 +42,7 @@ class _Connection:
         self.tls = tls
         """The TLS layer, or None for plaintext."""
         self.targets = targets
-        """Addresses of the server's name that were not tried yet, as `getaddrinfo` gives them."""
+        """The `getaddrinfo` results for the server's host name that have not been tried yet."""
         self.socket = socket.socket()
         self.is_open = False
         self.out = bytearray()
@@ -57,7 +57,10 @@ class Sockets:
         self.process = os.getpid()
         """The pid of the owning process; 0 once this object is unusable."""
         self.successor: dict[None, Sockets] = {}
-        """The replacement once this object is unusable. A dict, so that `setdefault` picks one atomically."""
+        """Holds the `Sockets` that replaces this one after a fork or an interruption.
+
+        It is a dict, so that racing threads agree on one replacement through `setdefault`.
+        """
         self._tls = tls
         self._lock = threading.Lock()
         """Guards the core and the connections. It is not held while a thread waits."""
@@ -66,7 +69,7 @@ class Sockets:
         self._inside: set[int] = set()
         """Threads that are in `call` or `close`."""
         self._worker = 0
-        """Id of the thread that does the I/O for all; 0 for none."""
+        """Id of the thread that currently does the I/O for all threads; 0 for none."""
         self._selector = selectors.DefaultSelector()
         self._connections: dict[int, _Connection] = {}
         self._turns = Turns()
@@ -80,7 +83,7 @@ class Sockets:
 
     @property
     def is_entered(self) -> bool:
-        """Tell whether the current thread is already inside a call, which it has interrupted."""
+        """Tell whether this thread is already in `call` or `close`, as seen from a signal handler."""
         return threading.get_ident() in self._inside
 
     def call(self, commands: Sequence[Command], deadline: float) -> list[Call]:
@@ -148,7 +151,7 @@ class Sockets:
     # ------------------------------------------------------------------ the worker thread
 
     def _finish(self, calls: list[Call], me: int) -> None:
-        """Wait until `calls` are done, and become the worker if there is none."""
+        """Wait until `calls` are done. If no other thread is doing the I/O, do it in this one."""
         try:
             with self._lock:
                 while self._worker and not _are_done(calls):
@@ -181,7 +184,8 @@ class Sockets:
                 try:
                     self._step(ready)
                 except BaseException:
-                    # A KeyboardInterrupt may have left any of this state inconsistent.
+                    # A KeyboardInterrupt may have left the core or the connections inconsistent, so abandon
+                    # them.
                     self._let_go()
                     self._changed.notify_all()
                     raise
@@ -205,7 +209,8 @@ class Sockets:
 
     def _wake(self) -> None:
         if self._worker and self._waker is not None:
-            with contextlib.suppress(BlockingIOError):  # full: it will wake anyway
+            # If the buffer is full, the worker thread will wake anyway.
+            with contextlib.suppress(BlockingIOError):
                 self._waker[1].send(b"!")
 
     # ------------------------------------------------------------------ events and actions
@@ -223,7 +228,7 @@ class Sockets:
                     self._probe(number, address)
 
     def _probe(self, number: int, address: Address) -> None:
-        """Find out whether a server speaks TLS. All threads wait for that, but only once for each server."""
+        """Find out whether a server requires TLS. This blocks all threads, but only once per server."""
         from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
 
         found = is_spoken_at(*address, self.core.options.connect_timeout)
@@ -241,7 +246,7 @@ class Sockets:
         self._try_next(connection, OSError("no address"))
 
     def _try_next(self, connection: _Connection, error: OSError) -> None:
-        """Try the next address of a server's name; `error` is why the one before could not be reached."""
+        """Connect to the host name's next address; `error` is why the previous address failed."""
         while connection.targets:
             connection.socket.close()
             if connection.tls is not None:
@@ -313,7 +318,7 @@ class Sockets:
             with contextlib.suppress(BlockingIOError):
                 cast(socket.socket, key.fileobj).recv(RECEIVE_BYTES)
         elif self._connections.get(connection.number) is not connection:
-            pass  # closed a moment ago
+            pass  # the connection was closed after the selector reported this event
         elif not connection.is_open and (connection.tls is None or not connection.tls.begun):
             self._connected(connection)
         else:

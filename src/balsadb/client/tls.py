@@ -1,9 +1,9 @@
 """A client's TLS settings, and the `SSLContext` made from them.
 
-    Clerk(servers, tls=Tls(ca="ca.pem"))                    servers must show a certificate of this CA
-    Clerk(servers, tls=Tls("ca.pem", "me.pem", "me.key"))   and they are shown one
-    Clerk(servers)                                          as BALSADB_TLS_CA, _CERT and _KEY say
-    Clerk(servers, tls=False)                               no TLS, whatever they say
+    Clerk(servers, tls=Tls(ca="ca.pem"))                    verify the servers against this CA
+    Clerk(servers, tls=Tls("ca.pem", "me.pem", "me.key"))   also present a client certificate
+    Clerk(servers)                                          use BALSADB_TLS_CA, _CERT and _KEY
+    Clerk(servers, tls=False)                               no TLS, even if those variables are set
 
 A server's certificate must match the host name or IP address that it is reached by. There is no fallback to
 plaintext.
@@ -48,7 +48,7 @@ A `Tls`, an `SSLContext`, True for the system's CAs, False for no TLS, or None t
 
 
 def client_context(setting: TlsSetting = None) -> SSLContext | None:
-    """Return the context for connections to servers; None: without TLS. Raises UsageError."""
+    """Return the `SSLContext` for connections to servers, or None for plaintext. Raises UsageError."""
     if setting is None:
         setting = from_environment()
     if setting is None or setting is False:
@@ -71,10 +71,10 @@ def from_environment() -> Tls | None:
 
 
 class TlsClient:
-    """One end of a TLS connection without a socket: bytes in, bytes out."""
+    """The client side of a TLS connection. It encrypts and decrypts bytes, and leaves I/O to its caller."""
 
     def __init__(self, context: SSLContext, host: str) -> None:
-        """`host` is the name that the server's certificate must match."""
+        """Prepare a connection. `host` is the name that the server's certificate must match."""
         import ssl
 
         self._want_read = ssl.SSLWantReadError
@@ -135,7 +135,7 @@ class TlsClient:
 
 @lru_cache(maxsize=8)
 def _make(setting: Tls) -> SSLContext:
-    from balsadb.util import tls  # ssl takes a while to import, so only where it is used
+    from balsadb.util import tls  # ssl takes a while to import
 
     context = tls.calling_context()
     tls.trust(context, setting.ca, "--tls-ca")

@@ -1,10 +1,11 @@
 """Classifies error replies by what they say about the command, as in the table of docs/errors.md.
 
-An error reply is about one *attempt*. What it means for the *call* depends on the earlier attempts (rule S3).
-If one of them has an unknown outcome, only the state machine's reply for that sequence number settles it; a
-rejection by the contacted node does not.
+An error reply describes one *attempt* to send a command. What it means for the whole *call* depends on the
+earlier attempts (rule S3). If an earlier attempt has an unknown outcome, only the state machine's reply for
+that sequence number reveals the outcome; a rejection by the contacted node does not.
 
-The default is the safe one: an unknown error code rejects this attempt and says nothing about earlier ones.
+The default is the safe one: an unknown error code counts as a rejection of this attempt, and says nothing
+about earlier ones.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from typing import Final
 
 
 class Verdict(Enum):
-    """What an error reply says."""
+    """What an error reply says about whether the command ran. Unrelated to the verdict entries of the log."""
 
     NOT_APPLIED = "certainly not applied"
     """This attempt did not and will not run. It may be retried elsewhere or later."""
     OPEN = "may have been applied"
     """The outcome is unknown: only a retry within the session can tell."""
     EXPIRED = "session expired"
-    """This attempt did not run, because its session has expired. Nothing sent in it will run."""
+    """This attempt did not run, because its session has expired. No write of that session will run now."""
     DONE = "applied, reply not kept"
     """The command ran exactly once, but its reply is no longer stored."""
     ANSWERED = "command refused"
@@ -51,7 +52,7 @@ _BY_CODE: Final = {
 }
 
 _BY_BEGINNING: Final = (
-    # Message prefixes that are more specific than their error code.
+    # These prefixes take precedence over the classification by error code in `_BY_CODE`.
     (b"ERR max number of clients reached", Verdict.NOT_APPLIED),
     (b"ERR AUTH <password> called without any password", Verdict.NOT_LOGGED_IN),
     (b"EXECABORT Transaction discarded because of", Verdict.REFUSED),
@@ -67,7 +68,8 @@ _BY_BEGINNING: Final = (
     (b"ERR WATCH inside MULTI", Verdict.REFUSED),
     (b"ERR too many keys are watched", Verdict.REFUSED),
     (b"ERR Protocol error", Verdict.REFUSED),
-    # From the state machine, but about the ONCE wrapper and not the command with that sequence number.
+    # These errors come from the state machine, but reject the ONCE wrapper, so the wrapped command did not
+    # run.
     (b"ERR the sequence number ", Verdict.REFUSED),
     (b"ERR sequence numbers and acknowledgements ", Verdict.REFUSED),
     (b"ERR Command not allowed inside ONCE", Verdict.REFUSED),

@@ -31,7 +31,7 @@ class Never(Retry):
     """Disables redis-py's own retries, which could repeat a write. `ClerkCore` retries instead."""
 
     def update_supported_errors(self, specified_errors: Any) -> None:
-        """Ignore the errors: none is retried."""
+        """Ignore redis-py's request to retry on these errors."""
 
 
 NEVER = Never(NoBackoff(), 0)
@@ -124,7 +124,8 @@ class AsyncFailOver(FailOver):
                 async with asyncio.timeout(seconds):
                     return await self._parser.read_response(disable_decoding=True)
             except TimeoutError:
-                if not self._heard:  # like a socket timeout, this limits silence and not the whole reply
+                # Like a socket timeout, the timeout only expires if no bytes arrived at all.
+                if not self._heard:
                     raise
 
     async def _pause(self, seconds: float) -> None:
@@ -160,7 +161,7 @@ class PubSub(PlainPubSub):
                 return await super()._execute(conn, command, *args, **named)
             except (redis.ConnectionError, redis.TimeoutError):
                 await conn.disconnect()
-                await conn.connect()  # resubscribes, or raises if no server is reachable in time
+                await conn.connect()  # `connect` resubscribes, or raises if no server is reachable in time
                 if not conn.is_listening:
                     raise
 

@@ -21,8 +21,8 @@ from balsadb.redis.settings import read_url
 class Backend(RedisBackend):
     """Celery's Redis result backend, with failover connections.
 
-    It keeps redis-py's own `PubSub`, which reports a lost connection, so that Celery fetches the results that
-    it missed in the meantime.
+    It uses redis-py's own `PubSub`, not ours, which would hide a lost connection. Celery must see that error,
+    so that it fetches the results that were published in the meantime.
     """
 
     connection_class_ssl = SSLConnection

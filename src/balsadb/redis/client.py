@@ -20,7 +20,7 @@ class PubSub(PlainPubSub):
                 return super()._execute(conn, command, *args, **named)
             except (redis.ConnectionError, redis.TimeoutError):
                 conn.disconnect()
-                conn.connect()  # resubscribes, or raises if no server is reachable in time
+                conn.connect()  # `connect` resubscribes, or raises if no server is reachable in time
                 if not conn.is_listening:
                     raise
 

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never suspends, because it only uses a blocking socket."""
+    """Run a coroutine without an event loop. It must never suspend, which holds with a blocking socket."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -31,7 +31,7 @@ class Never(Retry):
     """Disables redis-py's own retries, which could repeat a write. `ClerkCore` retries instead."""
 
     def update_supported_errors(self, specified_errors: Any) -> None:
-        """Ignore the errors: none is retried."""
+        """Ignore redis-py's request to retry on these errors."""
 
 
 NEVER: Final = Never(NoBackoff(), 0)
@@ -110,7 +110,7 @@ class Blocking(FailOver):
             super().connect()
         finally:
             self.socket_timeout = lasting
-        self._parser.on_connect(self)  # the parser keeps its own copy of the timeout
+        self._parser.on_connect(self)  # refresh the parser's own copy of `socket_timeout`
 
     async def _hang_up(self) -> None:
         self.disconnect()

@@ -1,7 +1,7 @@
 """The exceptions of `balsadb.redis` for calls that got no reply.
 
-Each inherits from the redis-py exception that existing programs catch, and from the Clerk's exception that
-says whether the command may have taken effect.
+Each has two bases: the redis-py exception that existing programs catch, and the Clerk exception that says
+whether the command may have taken effect.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ from balsadb.redis.errors import translate
 from balsadb.redis.settings import read_servers
 from balsadb.resp.decode import ReplyParser
 
-Base: Any = object  # untyped, because the attributes come from redis-py's connection classes
+Base: Any = object  # typed as Any, because `FailOver` uses attributes of redis-py's connection classes
 
 TIMEOUT: Final = 10.0
 """Default limit for a whole call in seconds, if no `socket_timeout` is given."""
@@ -50,7 +50,10 @@ CONNECT_TIMEOUT: Final = 1.0
 WAKE_SECONDS: Final = 60.0
 """Longest single wait in seconds, after which the deadlines are checked again."""
 ABSENCE: Final = 1.0
-"""After this many seconds between calls, buffered replies are read before deadlines are checked."""
+"""A caller that was away for this many seconds first reads the replies that arrived meanwhile.
+
+This keeps its calls from timing out although their replies are already in the socket buffer.
+"""
 
 LISTENING: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR".split())
 """Commands after which the server pushes messages until the connection is closed."""
@@ -58,14 +61,14 @@ READS_OF_KEYS: Final = READS.difference(
     b"CLUSTER COMMAND DBSIZE ECHO HSCAN INFO KEYS LASTSAVE PING PUBSUB RANDOMKEY ROLE SCAN SSCAN TIME "
     b"ZSCAN".split()
 )
-"""Reads that may run inside a session."""
+"""Read commands that take keys, and so can be wrapped in a session like writes."""
 READ_WHOLE: Final = frozenset(b"EXISTS MGET SDIFF SINTER SUNION".split())
 """Reads whose arguments are all keys."""
 WATCHED_MAX: Final = 100
 """Maximum number of commands replayed to revalidate a WATCH after a reconnect."""
 ENDS_OF_MULTI: Final = frozenset(b"EXEC DISCARD RESET".split())
 ABOUT_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
-"""CLIENT subcommands that must not be retried. The others only affect the connection itself."""
+"""CLIENT subcommands that affect other connections, and so must not be retried."""
 
 KEEPALIVE: Final = {
     getattr(socket, name): value
@@ -86,15 +89,15 @@ class Answer:
     def __init__(self, rounds: Iterator[Command] | None = None) -> None:
         self.call: Call
         self.early: list[Any] = []
-        """For a transaction, the replies that precede EXEC's, from all attempts."""
+        """For a transaction, the replies to MULTI and the queued commands, from all attempts."""
         self.refusal: redis.RedisError | None = None
         """The exception that redis-py's parser made of the last error reply."""
         self.rounds = rounds
-        """For a blocking command, the commands to reissue while attempts find nothing."""
+        """For a blocking command, its copies with shorter timeouts, sent in turn until one returns data."""
 
 
 class Packed(list[list[bytes]]):
-    """Commands on their way from `pack_commands` to `send_packed_command`."""
+    """The argument lists that `pack_commands` returns, still unencoded, for `send_packed_command`."""
 
 
 @cache
@@ -133,7 +136,8 @@ class FailOver(Base):
             settings |= {"socket_keepalive": True, "socket_keepalive_options": KEEPALIVE}
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
-            prefer_leader=False,  # that would take a second socket; `_move` does it between calls
+            # The core would need a second socket; `_move` switches to the leader instead.
+            prefer_leader=False,
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
@@ -152,14 +156,16 @@ class FailOver(Base):
         # `secure=True` turns off the core's TLS probing, since redis-py handles TLS.
         self._core = ClerkCore(servers, options, random.SystemRandom(), secure=True)
         self._number = 0  # the core's id of the current socket; 0 for none
-        self._answers: deque[tuple[Answer, int]] = deque()  # unread replies, with their positions
-        self._goes_past = False  # commands and replies bypass the core
-        self._ends = False  # the next reply ends the bypass
-        self.is_listening = False  # the server pushes messages
-        self._watched: list[Call] = []  # WATCH and the reads since, on which a transaction depends
+        # Unread replies, each with its position in its transaction.
+        self._answers: deque[tuple[Answer, int]] = deque()
+        self._goes_past = False  # True in bypass mode, in which redis-py uses the socket directly
+        self._ends = False  # True if the next reply ends bypass mode
+        self.is_listening = False  # True after SUBSCRIBE or MONITOR
+        # The WATCH commands and the reads after them, replayed after a reconnect.
+        self._watched: list[Call] = []
         self._leader: Address | None = None  # the leader that we last tried to move to
         self._turned_away: Exception | None = None  # why a server rejected the login
-        self._left_at = monotonic()  # when control last returned to the caller
+        self._left_at = monotonic()  # when control last returned to the application
 
     # ------------------------------------------------------------------ what redis-py calls
 
@@ -189,7 +195,7 @@ class FailOver(Base):
         return reply
 
     async def _passes_by(self, words: Sequence[Any]) -> bool:
-        """Tell whether a command bypasses the core, and enter bypass mode if it starts one."""
+        """Tell whether a command bypasses `ClerkCore`. SUBSCRIBE, MONITOR and MULTI start that mode."""
         name = self._split(words[:1])[0].upper()
         if name in LISTENING or name == b"MULTI":
             if not self._is_busy:
@@ -205,7 +211,7 @@ class FailOver(Base):
         return self._is_busy or self._goes_past
 
     def _note_end(self) -> None:
-        """Leave bypass mode if the reply just read was the one that ends it."""
+        """Route commands through `ClerkCore` again, if the reply just read ended a MULTI sent on its own."""
         if self._ends:
             self._goes_past = self._ends = False
 
@@ -215,7 +221,7 @@ class FailOver(Base):
         return bool(self._answers)
 
     async def _submit(self, commands: list[list[bytes]]) -> None:
-        """Take commands, and return when all are sent."""
+        """Submit commands to the core, and return when all have been sent."""
         if self.pid != os.getpid():
             await self._cut()
             self._begin()
@@ -238,7 +244,8 @@ class FailOver(Base):
         is_followed = False
         for words, (_, one) in zip(reversed(commands), reversed(prepared), strict=True):
             if is_followed and words[0].upper() in READS_OF_KEYS:
-                one.kind = Kind.ONCE  # a retry would otherwise see the effects of later writes
+                # Run this read in the session, or a retry could see the pipeline's later writes.
+                one.kind = Kind.ONCE
             is_followed = is_followed or one.kind is Kind.ONCE
         return prepared
 
@@ -253,7 +260,7 @@ class FailOver(Base):
         return Answer(rounds), next(rounds)
 
     async def _next_answer(self) -> Any:
-        """Return the next answer in the order of the commands, or raise it."""
+        """Return the reply to the oldest unread command, or raise it if it is an error."""
         if not self._answers:
             raise redis.ConnectionError("no answer is to come: the connection was closed after the command")
         answer, place = self._answers[0]
@@ -282,10 +289,10 @@ class FailOver(Base):
         return reply
 
     async def _catch_up(self, answer: Answer) -> None:
-        """Read the replies that arrived while the caller was busy, and extend the deadlines by that time.
+        """Read the replies that arrived while the caller was busy, and extend deadlines by the time away.
 
-        Celery leaves a reply that carries a task unread for as long as another task runs. By then the session
-        in which the command could be retried may have expired.
+        A Celery worker leaves the reply with its next task unread while it runs the current task. Retrying
+        the pop instead could fail, because its session may have expired by then.
         """
         absence = monotonic() - self._left_at
         if absence < ABSENCE:
@@ -305,7 +312,7 @@ class FailOver(Base):
             await self._until(lambda: answer.call.done)
 
     def _note_watch(self, call: Call) -> None:
-        """Record WATCH commands and the reads since, for revalidation after a reconnect."""
+        """Record WATCH commands and the reads after them, for `_watch_again` to replay after a reconnect."""
         start = call.command.body[:16].upper()
         if b"\r\nEXEC\r\n" in start or b"\r\nUNWATCH\r\n" in start:
             self._watched = []
@@ -320,7 +327,7 @@ class FailOver(Base):
         try:
             await self._until(lambda: call.done or self._number > 0)
         finally:
-            self._core.abandon(call)  # it was not sent yet
+            self._core.abandon(call)  # the PING only served to make the core connect
         if call.error is not None:
             raise self._failure(call.error)
 
@@ -358,11 +365,11 @@ class FailOver(Base):
                         case Close(number) if number == self._number:
                             self._number = 0
                             await self._cut()
-                if not actions and not is_so():  # the tick may have timed out the call
+                if not actions and not is_so():  # `core.tick` may have timed out the call
                     seconds = max(0.001, min((core.wake_at() or inf) - monotonic(), WAKE_SECONDS))
                     await (self._receive(seconds) if core.awaits(self._number) else self._pause(seconds))
         except BaseException:
-            # An unknown part of a command was sent, or of an answer read.
+            # A command may be partly sent or a reply partly read, so drop the connection.
             await self._cut()
             self._forget("a call was interrupted")
             raise
@@ -374,7 +381,7 @@ class FailOver(Base):
         await self._leave("another server was chosen")
         self.host, self.port = address
         try:
-            # Use a timeout, because a hung server still accepts connections.
+            # Limit the login with a timeout, because a hung server still accepts TCP connections.
             await self._run_unmanaged(self._dial(min(self._patience, self._options.answer_timeout)))
             if self._watched and not await self._watch_again():
                 await self._let_watch_fail()
@@ -391,17 +398,19 @@ class FailOver(Base):
             core.connected(number, monotonic())
 
     async def _watch_again(self) -> bool:
-        """Replay WATCH and the reads since on a new connection, and tell whether the replies are the same.
+        """Replay WATCH and the later reads on a new connection, and tell whether the replies are the same.
 
-        If so, the transaction may proceed. A watched key that was never read can't be revalidated, so it
-        fails.
+        If so, the transaction may proceed. A watched key that was never read can't be compared, so the result
+        is then False.
         """
         calls = self._watched
         if len(calls) > WATCHED_MAX or any(call.error for call in calls):
             return False
         unread: set[bytes] = set()
-        for call in [*calls, *(answer.call for answer, _ in self._answers)]:  # pending calls will be resent
-            sent = ReplyParser().feed(call.command.encoded())[-1]  # a command parses as an array reply
+        # Pending reads count too, because they will be resent on the new connection.
+        for call in [*calls, *(answer.call for answer, _ in self._answers)]:
+            # Parse the encoded command back into its arguments.
+            sent = ReplyParser().feed(call.command.encoded())[-1]
             name, *words = cast(list[bytes], sent)
             if name.upper() == b"WATCH" and call.done:
                 unread.update(words)
@@ -416,8 +425,8 @@ class FailOver(Base):
     async def _let_watch_fail(self) -> None:
         """Make the next EXEC abort, as if a watched key had changed.
 
-        The server aborts it if the selected database changed after a WATCH. If this EXEC has already run in
-        its session, it still returns its original reply.
+        This uses the server's rule that EXEC aborts if a SELECT changed the database after WATCH. A retried
+        EXEC that has already run in its session still returns its original reply.
         """
         words = ("WATCH", "k"), ("SELECT", 0 if self.db else 1), ("SELECT", self.db or 0)
         await self._write(b"".join(command(Kind.READ, *one).encoded() for one in words))
@@ -459,7 +468,7 @@ class FailOver(Base):
             await self._lose(describe_failure(error))
 
     async def _receive(self, seconds: float) -> bool:
-        """Take the next answer, if it comes within `seconds`, and tell whether it did."""
+        """Pass the next reply to the core if it arrives within `seconds`, and tell whether it did."""
         try:
             reply = await self._read(seconds)
         except (TimeoutError, redis.TimeoutError):

@@ -30,11 +30,11 @@ from balsadb.redis.connection import Connection, SSLConnection
 from balsadb.redis.settings import read_url
 
 UNREAD_MAX: Final = 1_000
-"""Maximum number of unread replies; at this limit, a write first waits for the earlier ones."""
+"""Maximum number of unread replies to pipelined writes; at this limit, the next write waits for them."""
 TAKEN_MAX: Final = 16
 """Maximum messages per pop for a worker without a prefetch limit."""
 QUICK_SECONDS: Final = 0.01
-"""A worker that needs longer per message pops one at a time, leaving the rest to other workers."""
+"""A worker that takes longer than this per message pops one at a time, leaving the rest to other workers."""
 
 
 class QoS(theirs.Channel.QoS):
@@ -48,7 +48,7 @@ class QoS(theirs.Channel.QoS):
         self._begin()
 
     def _begin(self) -> None:
-        """Start without a connection, initially and after a fork, when the old one is the parent's."""
+        """Reset to having no connection: initially, and after a fork, since the old one is the parent's."""
         self._pid = os.getpid()
         self._lock = RLock()  # with a thread pool, any thread may acknowledge
         self._connection: Any = None
@@ -98,7 +98,7 @@ class QoS(theirs.Channel.QoS):
             self._unread += len(commands) + 2
 
     def settle(self) -> None:
-        """Wait for the replies to all pipelined writes of records."""
+        """Wait for the replies to all pipelined writes that add or remove unacknowledged messages."""
         if self._pid != os.getpid():
             self._begin()
         with self._lock:
@@ -107,7 +107,7 @@ class QoS(theirs.Channel.QoS):
                 try:
                     reply = self._connection.read_response()
                 except BaseException:
-                    self._unread = 0  # the connection has dropped the other replies
+                    self._unread = 0  # after an error the connection discards the remaining replies
                     raise
                 for result in reply if isinstance(reply, list) else ():
                     if isinstance(result, Exception):
@@ -128,7 +128,7 @@ class BatchedPop:
     _is_busy: bool
     _took = False
     others: tuple[bytes, list[bytes]] | None = None
-    """The queue of the last pop, and the messages that were popped along with the first."""
+    """The queue of the last pop, and the messages that it returned after the first."""
 
     def send_command(self, *words: Any, **options: Any) -> None:
         """Send a command, replacing BRPOP with BLMPOP if `at_a_time` is above 1."""
@@ -166,13 +166,13 @@ class Channel(theirs.Channel):
     socket_timeout = 60.0
     """Timeout for a call in seconds.
 
-    It is long because Celery resends a failed call, so that a task runs twice, and because a pop without a
-    reply may lose a task.
+    It is long because a timeout is costly: Celery resends a publish that timed out, so the task may run
+    twice, and a pop that times out may lose a task.
     """
     _in_poll: Any
     _takes_one = False
     _came_at = 0.0
-    """When messages were last taken."""
+    """When the reply to the last pop was read, in monotonic time."""
 
     def __init__(self, *args: Any, **named: Any) -> None:
         self._taken: deque[tuple[Any, str]] = deque()
@@ -187,8 +187,8 @@ class Channel(theirs.Channel):
         try:
             return bool(super()._receive())
         except self.connection_errors:
-            # If the error propagated, the worker would requeue its tasks and restart. After a disconnect, the
-            # event loop just reconnects and resubscribes.
+            # Don't let the error propagate, or the worker would requeue its tasks and restart. After
+            # `disconnect`, the event loop just reconnects and resubscribes.
             self.subclient.connection.disconnect()
             return False
 
@@ -205,7 +205,7 @@ class Channel(theirs.Channel):
             cycle._register(*place)
 
     def _choose_number(self) -> int:
-        """Return how many messages to pop next, doubling while they are processed quickly."""
+        """Return how many messages to pop next. The number doubles while the worker keeps up quickly."""
         before, loop = self.client.connection.at_a_time, self.connection.cycle.loop
         slow = monotonic() - self._came_at > QUICK_SECONDS * before
         if slow or self._takes_one or not hasattr(loop, "_waker"):
@@ -220,14 +220,16 @@ class Channel(theirs.Channel):
         except NoPermissionError:
             if self.client.connection.at_a_time == 1:
                 raise
-            self._takes_one = True  # this user may use BRPOP and not BLMPOP
+            self._takes_one = True  # the user has ACL permission for BRPOP but not for BLMPOP
             raise Empty from None
         finally:
-            if self.take_others():  # the consumer keeps no records, so a crash would lose the extra messages
+            # `QoS.append` did not record the extra messages as unacknowledged, so a crash would lose them;
+            # stop batching.
+            if self.take_others():
                 self._takes_one = True
 
     def take_others(self) -> list[Any]:
-        """Return the messages popped along with the last one, and queue them for later delivery."""
+        """Return the extra messages of the last batched pop, and queue them for later delivery."""
         connection = self.client.connection
         if connection is None or connection.others is None:
             return []
@@ -238,7 +240,7 @@ class Channel(theirs.Channel):
         return [self.Message(message, channel=self) for message in found]
 
     def deliver_next(self) -> bool:
-        """Deliver a message that was taken with others, and tell whether there was one."""
+        """Deliver one extra message of a batched pop, and tell whether there was one."""
         if not self._taken:
             return False
         self.connection._deliver(*self._taken.popleft())
@@ -251,22 +253,22 @@ class Channel(theirs.Channel):
             with contextlib.suppress(*self.connection_errors):
                 qos.settle()
         super().close()
-        self._disconnect_pools()  # again, because requeueing has reopened connections
+        self._disconnect_pools()  # disconnect again, because requeueing has reopened connections
         if isinstance(qos, QoS):
             qos.leave()
 
     def _poll_error(self, type: str, **options: Any) -> None:
-        self.handlers[type]()  # don't discard the reply, which may carry a message
+        self.handlers[type]()  # read the reply instead of discarding it, since it may carry a message
 
 
 class Poller(theirs.MultiChannelPoller):
-    """kombu's poller, which also delivers batched messages and flushes records when the worker is idle."""
+    """kombu's poller, which also delivers batched messages and awaits pipelined writes when idle."""
 
     loop: Any = None
     """The worker's event loop, if it has one."""
 
     def on_poll_start(self) -> None:
-        """Deliver batched messages and request more. If there were none, wait for the pending records."""
+        """Deliver batched messages and request more. If there were none, wait for the pipelined writes."""
         delivered = [channel.deliver_next() for channel in list(self._channels)]
         super().on_poll_start()
         if any(delivered):
@@ -276,12 +278,12 @@ class Poller(theirs.MultiChannelPoller):
 
     def get(self, *arguments: Any, **options: Any) -> Any:
         """Wait for a message, without an event loop."""
-        self._settle()  # up to 5.5, kombu's `get` does not call `on_poll_start`
+        self._settle()  # up to kombu 5.5, `get` does not call `on_poll_start`
         return super().get(*arguments, **options)
 
     def _settle(self) -> None:
         for channel in list(self._channels):
-            if isinstance(channel.qos, QoS):  # `ack_emulation` may be off
+            if isinstance(channel.qos, QoS):  # with `ack_emulation` off, kombu uses another QoS class
                 channel.qos.settle()
 
 
@@ -293,7 +295,8 @@ class Transport(theirs.Transport):
     can_parse_url = True
 
     def __init__(self, client: Any, **options: Any) -> None:
-        if not client.hostname or "://" in client.hostname:  # otherwise it is a clone, already parsed
+        # Otherwise `client` is a clone whose URL is already parsed.
+        if not client.hostname or "://" in client.hostname:
             found, tls = read_url(client.hostname or None)
             client.hostname = found.pop("host")
             client.virtual_host = str(found.pop("db", 0))
@@ -313,7 +316,8 @@ class Transport(theirs.Transport):
 
         def disconnected(connection: Any) -> None:
             forget(connection)
-            loop.on_tick.update(ours)  # up to 5.5, kombu stops polling here and expects a restart
+            # Up to 5.5, kombu stops polling on a disconnect, so register its callbacks again.
+            loop.on_tick.update(ours)
 
         cycle._on_connection_disconnect = disconnected
 

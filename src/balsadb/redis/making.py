@@ -7,7 +7,7 @@ from typing import Any, ClassVar, Self
 from balsadb.errors import UsageError
 from balsadb.redis.settings import read_url, tls_files
 
-Base: Any = object  # untyped, because the attributes come from redis-py's classes
+Base: Any = object  # typed as Any, because the mixins use attributes of redis-py's classes
 
 
 def refuse_cache(pool: Any) -> None:
@@ -80,7 +80,7 @@ class Client(Base):
         self.auto_close_connection_pool = own
 
     def _make_pool(self, settings: dict[str, Any]) -> Any:
-        """Return the pool that redis-py makes of these settings, with our connections."""
+        """Return the pool that redis-py would create from `settings`, but with failover connections."""
         other = self.plain(**{"socket_timeout": None, "socket_connect_timeout": None, **settings})
         other.auto_close_connection_pool = False
         pool = other.connection_pool

@@ -19,7 +19,7 @@ from balsadb.util.address import DEFAULT_SERVERS, format_address, is_ip_address,
 
 
 def read_servers(host: str, port: int | str | None) -> tuple[Address, ...]:
-    """Return the addresses in `host`; those without a port have `port`."""
+    """Return the comma-separated addresses in `host`, with `port` as the default port."""
     port = port or SCHEMES["balsadb"]
     if is_ip_address(host):
         return ((host, int(port)),)

@@ -1,4 +1,4 @@
-"""Makes `backup` and `restore` report clearly that there is no result when they fail, hang or are stopped."""
+"""Makes a `backup` or `restore` that fails, hangs or is interrupted say that it produced no result."""
 
 from __future__ import annotations
 
@@ -20,10 +20,11 @@ STALL_SECONDS_MIN: Final = 10.0
 
 @contextmanager
 def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]:
-    """Append the message `nothing` to any failure that occurs before the yielded callback is called.
+    """Guard a block of work, which calls the yielded callback once its result is complete.
 
-    A call that hangs for twice `seconds`, longer than any socket timeout, exits the process. Cleanup is
-    impossible on a hung disk, so it is left to the next run.
+    If the block fails before that, `nothing` (such as "No backup was made") is added to the error message. If
+    a call hangs for twice `seconds`, longer than any socket timeout, the process exits. A hung disk allows no
+    cleanup, so the next run removes the leftovers.
     """
     done = threading.Event()
     limit = max(2 * seconds, STALL_SECONDS_MIN)
@@ -46,7 +47,7 @@ def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]
             )
             raise
         except (UsageError, AuthenticationError, DataError, BrokenPipeError):
-            raise  # they say what to do, and running it again would not help
+            raise  # these errors need no advice to retry, which would not help
         except (BalsaError, OSError) as error:
             if done.is_set():
                 raise
@@ -60,6 +61,6 @@ def _describe(error: Exception) -> str:
 
 
 def _say_last(sentence: str) -> None:
-    with suppress(OSError):  # after SIGHUP there is no terminal
+    with suppress(OSError):  # printing fails after SIGHUP, because the terminal is gone
         say(f"balsadb: {sentence}", error=True)
         sys.stderr.flush()

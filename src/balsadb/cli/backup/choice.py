@@ -1,7 +1,7 @@
-"""Which of the backups in a directory or bucket `restore` takes.
+"""Chooses which backup in a directory or bucket `restore` uses.
 
-It takes the newest one, provided that all are of one cluster. If that choice is ambiguous or unusable, it
-stops and lists the files that the user may name: any automatic fallback could lose data.
+The newest backup is chosen. If it is unusable, or the backups come from several clusters, `restore` stops and
+lists files for the user to choose from, because an automatic fallback could lose data.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def show_saved(found: Sequence[Saved]) -> None:
 
 
 def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str | None) -> list[Saved]:
-    """Return the backup to be restored and then the older ones, of those up to the time `at`."""
+    """Return the backups made up to the time `at`, newest first. The first is the one to restore."""
     labelled = [(one.label, one) for one in found if one.label]
     # Sort by log index, since a clock may have been set back between two backups.
     labelled.sort(key=lambda pair: (pair[0].entry, pair[0].created_ms), reverse=True)
@@ -54,7 +54,7 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
 
 
 def unsound(error: DataError, others: Sequence[Saved], role: str = "It is the newest backup") -> DataError:
-    """Return the error for a corrupt backup, with the alternatives that the user may name."""
+    """Return the error for a corrupt backup, listing other backups that the user could restore."""
     remedy = f"{error.remedy}. {role}, and no other is taken unless you name it.{_offer(others)}"
     return DataError(error.path, error.offset, error.problem, remedy)
 
@@ -66,7 +66,7 @@ def _failure(one: Saved, others: Sequence[Saved], role: str) -> BalsaError:
 
 
 def _offer(candidates: Sequence[Saved]) -> str:
-    """Return a line for the newest backup of each cluster."""
+    """Return a suggested `balsadb restore` command for the newest backup of each cluster."""
     lines: dict[bytes, str] = {}
     for one in candidates:
         if (info := one.info) and one.label:

@@ -42,7 +42,7 @@ def list_saved(path: str, seconds: float) -> None:
 def restore(
     path: str, settings: Mapping[str, object], config_file: str | None, at: str | None, seconds: float
 ) -> None:
-    """Make the data directory of one node of a new cluster, of a backup or of a stopped node's data."""
+    """Create a data directory for one node of a new cluster, from a backup or a stopped node's data."""
     os.umask(0o077)
     with all_or_nothing("Nothing was restored", seconds) as done, ExitStack() as stack:
         if at is not None and not _has_several(path):
@@ -61,7 +61,7 @@ def restore(
         try:
             summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
         except DataError as error:
-            if of_node:  # we have just written that file ourselves
+            if of_node:  # this command just wrote the corrupt backup, so blame the disk
                 raise StorageError(
                     f"{file}: what was written is not what is there; check the disk"
                 ) from error
@@ -89,7 +89,7 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
 
 @contextmanager
 def _moment_of(directory: str, moment: range | None, data_dir: str) -> Iterator[str]:
-    """Yield a temporary backup of a stopped node's data at a point in time, or the latest if None."""
+    """Yield the path of a temporary backup of a stopped node's data as of `moment` (None: the latest)."""
     if Path(data_dir).resolve().is_relative_to(Path(directory).resolve()):
         raise UsageError(f"{directory} is only read; restore into a directory outside of it")
     with workspace(tempfile.gettempdir(), "restore") as work:
@@ -106,7 +106,7 @@ def _moment_of(directory: str, moment: range | None, data_dir: str) -> Iterator[
 
 
 def _has_several(path: str) -> bool:
-    """Tell whether a path is a directory of backups, or a bucket or prefix, and not a backup."""
+    """Tell whether a path names a directory, bucket or bucket prefix, rather than one backup file."""
     return os.path.isdir(path) or (is_in_bucket(path) and not path.endswith(SUFFIX))
 
 
@@ -121,7 +121,7 @@ def _find_and_show(directory: str, seconds: float) -> list[Saved]:
 def _moment(text: str) -> range:
     """Parse a time into the range of milliseconds that it covers: a whole second, unless it has a fraction.
 
-    One without a zone is in UTC, as those in file names and in the list.
+    A time without a zone is taken as UTC, like the times in backup file names and in `restore --list`.
     """
     try:
         time_ = datetime.fromisoformat(text)

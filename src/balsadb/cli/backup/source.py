@@ -44,7 +44,7 @@ class _Refused(BalsaError):
 
 
 def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
-    """Ask the servers where their HTTP ports are; those of followers come first, to spare the leader."""
+    """Ask the servers for their HTTP addresses. Followers come first, to keep the load off the leader."""
     try:
         answers = answers_of(contact, seconds)
     except AuthenticationError:
@@ -59,7 +59,8 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
             host, port = parse_address(listening)
             if is_loopback([(host, port)]) and not is_loopback([(reached, port)]):
                 continue
-            found.append((reached, port))  # the host name that its certificate covers
+            # Prefer the host name that we connected to, which the server's TLS certificate covers.
+            found.append((reached, port))
             if host not in ("0.0.0.0", "::"):
                 found.append((host, port))
     if found:
@@ -73,7 +74,10 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
 
 
 def _check_one_cluster(answers: list[Answer]) -> None:
-    """Refuse servers of different clusters: a node that lost its data may run as a new, empty one."""
+    """Raise UsageError if the servers report different cluster ids.
+
+    A node that lost its data may be running as a new, empty cluster, and must not be backed up.
+    """
     clusters = {one.facts.get("cluster_id"): one.address for one in answers if one.facts}
     named = [f"{address} to {cluster[:8]}" for cluster, address in clusters.items() if cluster]
     if len(named) > 1:
@@ -132,7 +136,7 @@ def _headers(credentials: Credentials | None) -> dict[str, str]:
 
 def _fetch(host: str, port: int, work: str, headers: dict[str, str], seconds: float) -> None:
     """Receive the files of a snapshot into `work`, and verify them."""
-    # As servers do it: the HTTP port speaks TLS when it can be reached from other machines.
+    # Servers use TLS on their HTTP port only if it is not bound to a loopback address.
     tls = None if is_loopback([(host, port)]) else client_context()
     if tls is None:
         connection = HTTPConnection(host, port, timeout=seconds)
@@ -165,5 +169,5 @@ def _fetch(host: str, port: int, work: str, headers: dict[str, str], seconds: fl
         connection.close()
     try:
         incoming.verify()
-    except OSError as error:  # a local disk error, even if it names no file
+    except OSError as error:  # this is a local disk error, which the caller must not take for a network error
         raise StorageError(f"{work}: could not read or sync: {error.strerror or error}") from error

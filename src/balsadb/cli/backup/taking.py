@@ -1,4 +1,4 @@
-"""backup, and its verification."""
+"""`balsadb backup`: takes a backup of a running cluster, or verifies an existing one."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _EXISTS: Final = "{} exists already; a backup gets a new file"
 
 
 def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool) -> None:
-    """Write a snapshot from the first server that provides one to a new file."""
+    """Write a new backup file, from the snapshot of the first server that provides one."""
     addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:
         target = _NewObject(path, seconds) if is_in_bucket(path) else _NewFile(path)
@@ -73,14 +73,14 @@ class _NewFile:
             OsFiles().rename(made, self._path)
             OsFiles().sync_directory(self.beside)
         except BaseException:
-            # The rename may not be durable, so don't leave it looking like a backup.
+            # The rename may not be durable, so remove the file rather than let it pass for a finished backup.
             if not os.path.lexists(made):
                 with suppress(OSError):
                     os.unlink(self._path)
             raise
 
     def tidy(self) -> None:
-        """Do nothing: `workspace` has already removed the leftovers of killed runs."""
+        """Do nothing: `workspace` has already removed the temporary files of killed backup commands."""
 
 
 class _NewObject:
@@ -98,7 +98,7 @@ class _NewObject:
         return self._place.put(self._name, state, int(time.time() * 1000), "")
 
     def tidy(self) -> None:
-        """Remove the uploads of killed runs."""
+        """Remove the unfinished uploads of this object that killed backup commands left in the bucket."""
         try:
             self._place.remove_uploads(lambda name: name == self._name)
         except StorageError as error:
@@ -106,7 +106,7 @@ class _NewObject:
 
 
 def verify(path: str, seconds: float, as_json: bool) -> None:
-    """Read a whole backup and say what it is."""
+    """Verify a backup by reading all of it, and print its summary."""
     with all_or_nothing("The backup was not checked", seconds):
         summary = verify_backup(path, seconds)
     _show(path, summary, as_json)

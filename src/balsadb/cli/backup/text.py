@@ -1,4 +1,4 @@
-"""How `backup` and `restore` write times and numbers of keys."""
+"""Formats times and key counts for the output of `backup` and `restore`."""
 
 from __future__ import annotations
 

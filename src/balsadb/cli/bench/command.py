@@ -67,16 +67,16 @@ def bench(
     ] = False,
     as_json: Json = False,
 ) -> None:
-    """Load a running cluster and print how fast it was.
+    """Benchmark a running cluster, and print its throughput and latency.
 
-    It only touches keys below bench: and a random word, and removes them at the end. Its clients are plain
-    connections, as those of a Redis client, and what they see is counted: a refused command is an error, and
-    the exit status is 1 when there was one. Ctrl-C ends it with a table of what was measured.
+    The benchmark only touches keys with the prefix bench:RANDOM:, and removes them at the end. Its clients
+    are plain Redis connections without retries: each error reply is counted, and makes the exit status 1.
+    Ctrl-C stops early and prints the results so far.
 
-    Without --rate each client sends again when it has its answer, so a stalled server gets fewer requests,
-    and its pause counts as one slow operation. With --rate operations become due at that rate and latency
-    counts from when an operation was due, not from when a client was free to send it: a pause counts for
-    every operation that it delays (no coordinated omission). Latencies are right to 0.4 %.
+    Without --rate, each client sends its next command when it gets a reply, so a server stall counts as only
+    one slow operation per client. With --rate, operations are scheduled at that rate and latency counts from
+    the scheduled time, so a stall counts for every operation that it delays (no coordinated omission).
+    Latencies are accurate to 0.4 %.
 
     \b
     balsadb bench

@@ -1,8 +1,7 @@
-"""The pure part of `balsadb bench`: which commands, when they are due, and what came back.
+"""The I/O-free part of `balsadb bench`: generates commands, schedules them, and counts the replies.
 
-Everything here runs once for each operation or each piece of input, and the generator often shares its cores
-with what it measures: so commands are put together from parts made before, and replies are counted, not
-parsed.
+This code is hot, and the benchmark often shares its CPU cores with the servers. So commands are assembled
+from pre-encoded parts, and replies are counted, not parsed.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ OPERATIONS = {
     "incr": ("incr",),
     "mixed": ("set", "get"),
 }
-"""The values of `--operation`, and the commands that each one samples uniformly."""
+"""Maps each value of `--operation` to its commands, which are chosen at random with equal probability."""
 
 LINE_BYTES_MAX = 64 * 1024
-"""A reply's first line may not be longer; no server of ours comes near it."""
+"""Maximum length of a reply's first line; far above what a BalsaDB server sends."""
 ERROR_WORDS_MAX = 20
 """Maximum number of distinct error codes that are counted; further ones are lumped together."""
 
@@ -33,9 +32,9 @@ _STEMS = {"set": b"value:", "get": b"value:", "append": b"append:", "incr": b"co
 _VALUES_MAX = 64
 """Number of distinct values, used round-robin. They are random, so that compression can't help."""
 _VALUES_BYTES_MAX = 16 * 1024 * 1024
-"""Bytes of all values together: large values are fewer, at least one."""
+"""Limit on the total size of the distinct values; if they are large, fewer are generated (at least one)."""
 _DELETE_KEYS = 100
-"""Keys of one DEL."""
+"""Number of keys per DEL command when the benchmark removes its keys."""
 _DOLLAR, _MINUS = b"$-"
 _ONE_LINE = frozenset(b"+-:_")
 
@@ -43,7 +42,7 @@ _ONE_LINE = frozenset(b"+-:_")
 class Commands:
     """The commands of one run of `balsadb bench`, and all the keys that they may touch.
 
-    A key consists of the prefix, its purpose, and a uniformly random number below `keys`.
+    A key consists of `prefix`, a stem such as `value:` or `count:`, and a random number below `keys`.
     """
 
     def __init__(self, prefix: bytes, keys: int, value_bytes: int, random: Random) -> None:
@@ -64,7 +63,7 @@ class Commands:
         return lambda: b"%b%010d%b" % (head, int(draw() * keys), next(end))
 
     def fill(self) -> Iterator[bytes]:
-        """Return the commands that give every key that GET asks for a value."""
+        """Yield SET commands that create all the keys that the GET commands will read."""
         values = cycle(self._values)
         for number in range(self.keys):
             yield encode_command([b"SET", self._key("set", number), next(values)])
@@ -81,7 +80,7 @@ class Commands:
 
 
 class ReplyCounter:
-    """Counts the replies of one connection. Takes what data commands answer, and no nested replies."""
+    """Counts the replies on one connection without parsing them. Arrays and maps are not supported."""
 
     __slots__ = ("_held", "_skip", "refusals")
 
@@ -135,7 +134,7 @@ class ReplyCounter:
 
 
 def _string_bytes(length: bytes) -> int:
-    """Return how many bytes come after the header of a string, its line end included; -1 is no string."""
+    """Return the bytes that follow a bulk string's header, including CR LF; 0 for a null (length -1)."""
     if length == b"-1":
         return 0
     if not (length.isdigit() and len(length) <= 10):
@@ -154,20 +153,20 @@ class Schedule:
         self._interval_ns = 1e9 / rate
         self._begin_ns = begin_ns
         self.taken = 0
-        """Operations that were given out."""
+        """Number of operations that `take` has returned."""
 
     def next_ns(self) -> int:
         """Return when the next operation is due."""
         return self._begin_ns + int(self.taken * self._interval_ns)
 
     def take(self) -> int:
-        """Give out the next operation; returns when it was due."""
+        """Take the next operation from the schedule, and return when it was due."""
         due_ns = self.next_ns()
         self.taken += 1
         return due_ns
 
     def overdue(self, now_ns: int) -> int:
-        """Return how many operations are due and were not given out."""
+        """Return how many operations are due but not taken yet."""
         if now_ns < self.next_ns():
             return 0
         return int((now_ns - self._begin_ns) / self._interval_ns) + 1 - self.taken
@@ -188,7 +187,7 @@ class Tally:
         """The first error message for each code."""
 
     def fail(self, text: str, times: int = 1) -> None:
-        """Count errors that say the same."""
+        """Count `times` errors with the message `text`, under its error code."""
         word = text.split(" ", 1)[0] or "?"
         if word not in self.errors and len(self.errors) >= ERROR_WORDS_MAX:
             word = "others"

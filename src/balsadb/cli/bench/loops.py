@@ -1,7 +1,8 @@
 """The clients of `balsadb bench`: plain connections, without a task or a future for each request.
 
-A `Load` is one operation, measured once. Its pace decides which client sends next: in a closed loop each
-client sends again as soon as it has an answer; at a fixed rate a free client takes the operation that is due.
+A `Load` is one measurement of one `--operation`. Its pacing decides which client sends next: in a closed loop
+each client sends again as soon as it has a reply; at a fixed rate a free client takes the operation that is
+due.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ from balsadb.util.address import format_address, format_addresses
 
 CONNECT_SECONDS = 5.0
 CONNECT_TOGETHER = 64
-"""Connections that are made at a time: more than a server's backlog holds would be slower."""
+"""Number of connections opened concurrently; more could overflow a server's listen backlog."""
 AGAIN_SECONDS = 0.1
 """A client that found no server waits this long before it tries again."""
 DRAIN_SECONDS = 5.0
-"""How long the answers to what was sent are awaited at the end."""
+"""How long to wait for outstanding replies at the end of a measurement."""
 TICK_SECONDS = 0.0002
 """At a fixed rate, how late an operation may be sent so that several can be sent at once."""
 
@@ -53,7 +54,7 @@ class Client(asyncio.Protocol):
     def __init__(self, load: Load, servers: Sequence[Address]) -> None:
         self._load = load
         self.servers = servers
-        """Tried in this order when a connection is needed."""
+        """The servers to connect to, in the order in which they are tried."""
         self._counter = ReplyCounter()
         self._login: asyncio.Future[bytes] | None = None
         """The pending reply to AUTH; None when no login is in progress."""
@@ -81,7 +82,7 @@ class Client(asyncio.Protocol):
         raise NoServer(f"no server answers at {format_addresses(self.servers)} ({'; '.join(failures)})")
 
     async def _log_in(self) -> None:
-        """Give the password, if there is one. Raises AuthenticationError, and ConnectionError."""
+        """Send AUTH, if there is a password. Raises AuthenticationError or ConnectionError."""
         if self._load.greeting and self.transport is not None:
             self._login = asyncio.get_running_loop().create_future()
             self.transport.write(self._load.greeting)
@@ -92,12 +93,13 @@ class Client(asyncio.Protocol):
 
     @property
     def server(self) -> Address:
-        """Where it is connected, or was last."""
+        """The server that this client is connected to, or was last connected to."""
         return self.servers[self._turn % len(self.servers)]
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._counter = ReplyCounter()
-        self.transport = cast("asyncio.Transport", transport)  # uvloop's is none of asyncio's classes
+        # uvloop's transports don't inherit from asyncio's classes.
+        self.transport = cast("asyncio.Transport", transport)
 
     def connection_lost(self, error: Exception | None) -> None:
         self.transport = None
@@ -108,7 +110,7 @@ class Client(asyncio.Protocol):
         self._load.lost(self)
 
     def send(self, count: int) -> None:
-        """Send that many commands now."""
+        """Send `count` commands now."""
         sources = self._load.sources
         if len(sources) == 1:
             source = sources[0]
@@ -123,7 +125,7 @@ class Client(asyncio.Protocol):
         self.transport.write(data)
 
     def send_due(self, due_ns: int) -> None:
-        """Send one command that was due at that time."""
+        """Send one command, whose latency counts from `due_ns`."""
         sources = self._load.sources
         which = int(random() * len(sources)) if len(sources) > 1 else 0
         self.sent.append((due_ns, which, 1))
@@ -165,7 +167,7 @@ class Client(asyncio.Protocol):
         load.pace.free(self, replies)
 
     def _take_refusals(self, replies: int, now: int) -> None:
-        """Count replies of which some are errors, one by one."""
+        """Record replies one by one, because some of them are errors."""
         refusals = dict(self._counter.refusals)
         for number in range(replies):
             if not self.sent:
@@ -191,15 +193,15 @@ class ClosedLoop:
         self._going = False
 
     def begin(self) -> None:
-        """From now on clients may send."""
+        """Start letting clients send."""
         self._going = True
 
     def stop(self) -> None:
-        """From now on nothing is sent."""
+        """Stop sending commands."""
         self._going = False
 
     def free(self, client: Client, count: int) -> None:
-        """Note that a client may send that many more."""
+        """Send `count` more commands on a client whose pipeline has room for them."""
         if self._going and client.transport is not None:
             client.send(count)
 
@@ -208,7 +210,7 @@ class ClosedLoop:
 
 
 class FixedRate:
-    """Operations become due at a rate, and a client that is free sends the next one."""
+    """Fixed-rate pacing: operations follow a schedule, and any free client sends the next one that is due."""
 
     def __init__(self, rate: float) -> None:
         self._rate = rate
@@ -216,28 +218,28 @@ class FixedRate:
         self._free: deque[Client] = deque()
         """Free pipeline slots: a client appears once for each command that it may still send."""
         self.unsent = 0
-        """Operations that were due but unsent at the end, because no client was free."""
+        """Number of operations that were due but still unsent at the end, because no client was free."""
 
     def begin(self) -> None:
-        """From now on operations become due."""
-        # An interval timer is precise to some microseconds; the timers of event loops to a millisecond,
-        # which is longer than many an operation takes.
+        """Start the schedule."""
+        # Use SIGALRM: `setitimer` is precise to microseconds, whereas event loop timers are precise only to a
+        # millisecond, which is longer than many operations take.
         asyncio.get_running_loop().add_signal_handler(signal.SIGALRM, self._send)
         self._schedule = Schedule(self._rate, perf_counter_ns())
         self._send()
 
     def stop(self) -> None:
-        """From now on nothing is sent."""
+        """Stop the schedule, and count the operations that were due but not sent."""
         if self._schedule is not None:
             now_ns = perf_counter_ns()
-            self._send()  # operations that became due since the last tick are not late
+            self._send()  # send what became due since the last tick, so that it does not count as unsent
             signal.setitimer(signal.ITIMER_REAL, 0)
             asyncio.get_running_loop().remove_signal_handler(signal.SIGALRM)
             self.unsent = self._schedule.overdue(now_ns)
             self._schedule = None
 
     def free(self, client: Client, count: int) -> None:
-        """Note that a client may send that many more."""
+        """Record that a client's pipeline has room for `count` more commands, and send any that are due."""
         if self._schedule is not None and client.transport is not None:
             self._free.extend(repeat(client, count))
             self._send()
@@ -247,7 +249,7 @@ class FixedRate:
         self._free = deque(one for one in self._free if one is not client)
 
     def _send(self) -> None:
-        """Send all that is due, as far as clients are free, and come back when the next one is."""
+        """Send due operations while clients are free, and set the timer for the next operation."""
         schedule, free = self._schedule, self._free
         if schedule is None:
             return
@@ -260,7 +262,7 @@ class FixedRate:
 
 
 class Load:
-    """One operation: its clients, and what they saw."""
+    """One measurement of one `--operation`: its clients and their results."""
 
     def __init__(
         self,
@@ -271,9 +273,9 @@ class Load:
         rate: float | None,
         greeting: bytes = b"",
     ) -> None:
-        """`server_lists` has the servers of each client, the one that it should use first.
+        """Create one client for each list in `server_lists`, which has its preferred server first.
 
-        `greeting` logs a connection in, and is all that is sent before it is answered.
+        `greeting` is the encoded AUTH command, if any. A client sends nothing else until AUTH is answered.
         """
         self.greeting = greeting
         self.operation = operation
@@ -283,11 +285,11 @@ class Load:
         self.answered_ns = 0
         """When the last successful answer came."""
         self.seconds = 0.0
-        """How long it was measured, up to the last answer; 0 when it never was."""
+        """Duration of the measurement, up to the last reply; 0 until it has finished."""
         self.measuring = False
-        """True from the first command on, until the last answer was awaited."""
+        """True from the first command until the wait for the last replies ends."""
         self.left = 0.0
-        """Seconds for which it will still be measured."""
+        """Seconds remaining in the measurement."""
         self._pipeline = pipeline
         self._clients = [Client(self, servers) for servers in server_lists]
         self._ending = False
@@ -334,10 +336,10 @@ class Load:
             show(self)
 
     async def _drain(self) -> None:
-        """Wait for the answers to what was sent; what gets none has failed."""
+        """Wait for the outstanding replies, and count the commands that get none as failed."""
         loop = asyncio.get_running_loop()
         end = loop.time() + DRAIN_SECONDS
-        # Poll: an event would add work to every reply.
+        # Poll, because setting an `asyncio.Event` would add work to every reply.
         while loop.time() < end and any(client.sent for client in self._clients):  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         now = perf_counter_ns()
@@ -354,7 +356,7 @@ class Load:
         for task in self._reconnecting:
             task.cancel()
         await asyncio.gather(*self._reconnecting, return_exceptions=True)
-        # An aborted connection is lost in the next turn of the loop.
+        # After `abort`, `connection_lost` is only called in the next iteration of the event loop.
         while any(client.transport is not None for client in self._clients):  # noqa: ASYNC110
             await asyncio.sleep(0)
         for tally in self.tallies:
@@ -367,7 +369,7 @@ class Load:
             client.transport.abort()
 
     def lost(self, client: Client) -> None:
-        """Count what a lost connection has left unanswered, and make a new one."""
+        """Count a lost connection's unanswered commands as failed, and reconnect."""
         self.pace.forget(client)
         if self._ending or self._failure is not None:
             return

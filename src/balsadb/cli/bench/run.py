@@ -1,7 +1,7 @@
-"""bench: load a cluster, and say how fast it was and what went wrong.
+"""Runs `balsadb bench`: puts load on a cluster, and reports throughput, latency and errors.
 
-Only keys below a prefix of this very run are touched, and they are removed at the end. See `loops.py` for
-the clients and `load.py` for what they send.
+Each run uses its own key prefix, and removes its keys at the end. See `loops.py` for the clients and
+`load.py` for their commands.
 """
 
 from __future__ import annotations
@@ -47,15 +47,15 @@ PERCENTS = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "p99.9": 99.9}
 ASK_SECONDS = 2.0
 CHUNK_COMMANDS = 500
 CHUNK_BYTES = 1 << 20
-"""Bytes that filling and removing send at a time; far below what a server queues for one client."""
+"""Pipeline size for creating and removing the benchmark's keys; far below a server's limit per client."""
 CHUNK_SECONDS = 10.0
 IN_FLIGHT_BYTES_MAX = 1 << 30
-"""Clients times commands in flight times bytes of a value: what the generator itself must hold."""
+"""Limit on `--clients` x `--pipeline` x `--value-bytes`, which the benchmark must hold in memory."""
 
 
 @dataclass(frozen=True)
 class BenchOptions:
-    """What to do; see the flags of `balsadb bench`."""
+    """The options of a benchmark; see the flags of `balsadb bench`."""
 
     operations: Sequence[str] = ("set", "get")
     clients: int = 64
@@ -68,7 +68,7 @@ class BenchOptions:
     keep: bool = False
 
     def check(self) -> None:
-        """Raise UsageError when it makes no sense."""
+        """Raise UsageError for an unknown operation, or if too many bytes would be in flight."""
         for operation in self.operations:
             if operation not in OPERATIONS:
                 raise UsageError(f"--operation: {operation!r} is none of {', '.join(OPERATIONS)}")
@@ -83,24 +83,24 @@ class _Run:
     options: BenchOptions
     contact: Contact
     servers: list[Address]
-    """In the order in which a client tries them; with the leader first unless clients are spread."""
+    """The servers in the order in which clients try them; the leader is first unless `--spread` is given."""
     as_json: bool
     commands: Commands
     loads: list[Load] = field(default_factory=list)
-    """What was measured, or begun to be."""
+    """The measurements started so far."""
     written: set[str] = field(default_factory=set)
-    """Kinds of commands whose keys may be there."""
+    """The kinds of commands, such as `set`, whose keys may exist and must be removed."""
     failure: BalsaError | None = None
 
     async def go(self) -> bool:
-        """Measure everything, print it, and remove the keys. False: Ctrl-C ended it early."""
+        """Run all measurements, print the results, and remove the keys. Return False after Ctrl-C."""
         loop = asyncio.get_running_loop()
         interrupted = asyncio.Event()
         with _Line() as line:
             work = loop.create_task(self._measure(line, interrupted))
 
             def stop() -> None:
-                # The first Ctrl-C keeps what was measured; a second one just ends everything.
+                # The first Ctrl-C stops and prints the results so far; a second one aborts at once.
                 for number in (signal.SIGINT, signal.SIGTERM):
                     loop.remove_signal_handler(number)
                 interrupted.set()
@@ -193,19 +193,19 @@ def _in_a_loop(work: Callable[[], Any]) -> bool:
         import uvloop
 
         runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-    except ImportError:  # no wheel for this platform
+    except ImportError:  # uvloop is not available on this platform
         runner = asyncio.Runner()
     with runner:
         return bool(runner.run(work()))
 
 
 def _greeting(contact: Contact) -> bytes:
-    """Return what a new connection sends first; nothing where there is no password."""
+    """Return the encoded AUTH command for a new connection; empty if there is no password."""
     return b"" if contact.credentials is None else contact.credentials.encoded()
 
 
 def _leader_first(contact: Contact) -> list[Address]:
-    """Ask for the leader; return it, then the servers that were given."""
+    """Return the leader's address, followed by the other configured servers."""
     servers = contact.addresses
     answers = ask_all(contact, servers, ["CLUSTER", "SLOTS"], ASK_SECONDS)
     for _, reply in answers:
@@ -224,7 +224,7 @@ def _leader_first(contact: Contact) -> list[Address]:
 
 
 async def _send_all(servers: Sequence[Address], greeting: bytes, commands: Iterator[bytes]) -> None:
-    """Send commands to the first server that answers, some at a time. Raises when one is refused."""
+    """Pipeline commands in chunks to the first reachable server. Raises CommandError on an error reply."""
     reader, writer, where = await _connect(servers)
     counter = ReplyCounter()
     try:
@@ -295,12 +295,12 @@ class _Line:
         self._stack.close()
 
     def say(self, text: str) -> None:
-        """Show this instead of what was shown."""
+        """Replace the progress line with `text`."""
         if self._live is not None:
             self._live.update(text, refresh=True)
 
     def show(self, load: Load) -> None:
-        """Show the second that has gone by."""
+        """Show the throughput and latency of the last second."""
         latest = Histogram()
         for tally in load.tallies:
             latest.add(tally.turn())
@@ -391,6 +391,6 @@ def _facts(tally: Tally, seconds: float) -> dict[str, Any]:
 
 
 def _ms(nanoseconds: float) -> str:
-    """Write milliseconds with three digits or so."""
+    """Format a duration as milliseconds, with about three significant digits."""
     ms = nanoseconds / 1e6
     return f"{ms:.3f}" if ms < 1 else f"{ms:.2f}" if ms < 10 else f"{ms:.1f}" if ms < 100 else f"{ms:,.0f}"

@@ -31,10 +31,10 @@ def list_(contact: Contact, timeout: Seconds = 5.0, as_json: Json = False) -> No
 @app.command()
 @with_contact
 def add(nodes: NewNodes, contact: Contact, timeout: Seconds = 120.0, as_json: Json = False) -> None:
-    """Make new nodes voters, and wait until they are.
+    """Add new nodes as voters, and wait until they can vote.
 
-    Each new node is started with `balsadb serve --join`, before or after this. It gets the data first, and
-    votes only when it has caught up. A node that is started with --join asks for this automatically.
+    Start each new node with `balsadb serve --join`, before or after this command. A new node is a learner
+    until it has caught up. A node started with --join also asks to be added by itself.
 
     \b
     balsadb member add 4=db4:8001,db4:7001
@@ -52,9 +52,10 @@ def remove(
     timeout: Seconds = 120.0,
     as_json: Json = False,
 ) -> None:
-    """Remove nodes for good, dead or alive, and wait until it is done. Their ids never come back.
+    """Remove nodes permanently, dead or alive, and wait until it is done. Their ids can't be reused.
 
-    It is refused when fewer voters than a quorum would be alive afterwards. Stop the process then.
+    The removal is refused if the live voters that remain would not form a quorum. Once a node is removed,
+    stop its process.
 
     \b
     balsadb member remove 3
@@ -73,10 +74,10 @@ def replace(
     timeout: Seconds = 120.0,
     as_json: Json = False,
 ) -> None:
-    """Put a new node in the place of another one, dead or alive, in one step, and wait until it is done.
+    """Replace a node, dead or alive, with a new one in one membership change, and wait until it is done.
 
-    This is the repair of a node that has lost its log or its identity. Start the new node with
-    `balsadb serve --join`, on an empty directory and under a new id, before or after this.
+    Use this to repair a node that has lost its log or its data directory. Before or after this command, start
+    the new node with `balsadb serve --join`, on an empty directory and with a new id.
 
     \b
     balsadb member replace 3 4=db4:8001,db4:7001

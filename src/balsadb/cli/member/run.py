@@ -22,21 +22,21 @@ from balsadb.errors import AuthenticationError, ClientError, CommandError, NoSer
 from balsadb.util.address import format_address, parse_address
 
 ASK_SECONDS = 5.0
-"""How long a server may take for one answer; it finds one within its own request timeout."""
+"""Timeout for one reply. It is longer than the server's own request timeout."""
 LOOK_SECONDS = 1.0
-"""Timeout of progress queries, which are not worth a longer wait."""
+"""Timeout for the status queries that display the progress of a change."""
 PAUSE_SECONDS = 0.2
 AGAIN = frozenset({"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING"})
-"""Codes of answers after which the same request may succeed, here or elsewhere."""
+"""Error codes after which the request is retried on the next server."""
 
 Facts = dict[str, Any]
 
 
 def show(contact: Contact, seconds: float, as_json: bool) -> None:
-    """Print the members as the leader sees them; without a leader as any node does."""
+    """Print the members as the leader sees them, or as another node does if there is no leader."""
     status, members = _look(contact, seconds)
     if not status:
-        answers_of(contact, seconds)  # raises with the reason why no server answers
+        answers_of(contact, seconds)  # this raises an error that says why no server answers
         raise NoServer("the servers do not say who the members are")
     if as_json:
         print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}})
@@ -63,7 +63,7 @@ def add(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[str]) -
 
 
 def remove(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[int]) -> None:
-    """Remove nodes for good."""
+    """Remove nodes permanently."""
     _change(contact, seconds, as_json, ["RAFT", "REMOVE", *nodes])
 
 
@@ -95,7 +95,7 @@ def _change(contact: Contact, seconds: float, as_json: bool, words: Sequence[Wor
 
 
 def _insist(contact: Contact, words: Sequence[Word], seconds: float) -> None:
-    """Ask one server after another until the answer is OK. Raises the last failure when time is up."""
+    """Retry a command on the servers in turn until the reply is OK. Raises the last error on timeout."""
     addresses = contact.addresses
     deadline = time.monotonic() + seconds
     turn, failures, accepted = 0, 0, ""
@@ -163,7 +163,7 @@ class _Progress:
             try:
                 status, members = _look(self._contact, LOOK_SECONDS)
             except AuthenticationError:
-                return  # the caller reports it
+                return  # the main thread gets the same error and reports it
             stage = _stage(status, members) if status else ""
             if stage and stage != said and not self._stop.is_set():
                 say(stage, error=True)
@@ -190,7 +190,7 @@ def _absent(node: int) -> str:
 
 
 def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
-    """Return the status and the members as the leader sees them, or else as the best server does."""
+    """Return the leader's RAFT STATUS and RAFT MEMBERS, or else those of the server with the highest term."""
     best: tuple[Facts, list[Facts]] = {}, []
     known = contact.addresses
     for address in known:
@@ -205,7 +205,7 @@ def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
             return status, members
         if not best[0] or status.get("term", 0) >= best[0].get("term", 0):
             best = status, members
-        # The leader may be a server that was not named.
+        # The leader may be missing from `--servers`, so add its address.
         known += [a for a in _leader_address(status, members) if a not in known]
     return best
 
@@ -213,7 +213,7 @@ def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
 def _leader_address(status: Facts, members: Sequence[Facts]) -> list[Address]:
     for member in members:
         if member["id"] == status.get("leader"):
-            with suppress(UsageError):  # else it has not told its address
+            with suppress(UsageError):  # the leader may not have advertised a client address
                 return [parse_address(member["client_address"])]
     return []
 

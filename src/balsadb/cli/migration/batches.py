@@ -12,7 +12,7 @@ T = TypeVar("T")
 Command: TypeAlias = Sequence[Word]
 
 _ARGUMENT_BYTES = 16
-"""Overhead per argument, so that the byte limit also bounds the number of arguments."""
+"""Bytes added to each argument's size, so that a batch's byte limit also bounds its number of arguments."""
 
 
 def batches(

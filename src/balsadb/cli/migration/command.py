@@ -76,9 +76,10 @@ def import_(
     ] = None,
     timeout: Seconds = 60.0,
 ) -> None:
-    """Copy everything from a running Redis or Valkey, while its clients go on, or from its files.
+    """Copy all data from a running Redis or Valkey, which may stay in use, or from its RDB or AOF files.
 
-    A running source and this cluster are compared at the end. Ends with 0 only when everything is here.
+    A running source is compared with this cluster at the end. The exit status is 0 only if everything was
+    copied.
 
     \b
     balsadb import redis://old:6379

@@ -28,11 +28,14 @@ from balsadb.kv.store.pages import LIST
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
 """Keys that use more memory than this in the source are copied in slices."""
 PIPELINE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of values requested in one pipeline."""
+"""Maximum total size of the values that one pipeline reads from the source."""
 SAMPLES: Final = 4_096
-"""`SAMPLES` for the first `MEMORY USAGE`. Measuring all of a huge collection would block the source."""
+"""Elements that `MEMORY USAGE` samples to estimate a key's size. Measuring all could block the source."""
 EXPIRY_TOLERANCE_MS: Final = 2_000
-"""Redis before 7.0 lacks `PEXPIRETIME`, so expiry times are derived from `PTTL` and are inexact."""
+"""How far two expiry times may differ if the source lacks `PEXPIRETIME` (before Redis 7.0).
+
+They are then derived from `PTTL`, and are inexact.
+"""
 _NO_KEY: Final = -2
 """The reply of `PEXPIRETIME` and `PTTL` for a missing key."""
 _STREAM_TYPES: Final = 15, 19, 21, 26, 27, KEY_METADATA
@@ -72,7 +75,7 @@ class Copier:
         return self.copy([key for key in keys if key not in here])
 
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
-        """Make the target's keys match the source. With `is_new` they are assumed to be missing."""
+        """Make the target's keys match the source. `is_new` assumes that the target has none of `keys`."""
         outcome = Outcome(keys, failed={key: KEY_TOO_LONG for key in keys if len(key) > KEY_BYTES_MAX})
         sizes = self._sizes([key for key in keys if key not in outcome.failed])
         small = [one for one in sizes.items() if one[1] <= WHOLE_BYTES_MAX]
@@ -95,7 +98,8 @@ class Copier:
             }
 
         sizes = measure(keys, SAMPLES)
-        # A size above SAMPLES bytes may be an estimate. Measure again exactly if the key is small enough.
+        # A key of more than SAMPLES bytes may have more than SAMPLES elements, so its size may be an
+        # estimate. Measure it again exactly, unless it will be copied in slices anyway.
         return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
 
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
@@ -111,7 +115,8 @@ class Copier:
             keys, payloads, expiries, ours[::2], ours[1::2], strict=True
         ):
             if isinstance(payload, CommandError) or isinstance(expiry, CommandError):
-                self._sync_slices(key, outcome)  # a reply was too long, or a permission is missing
+                # DUMP or PEXPIRETIME failed: reply too long, or no ACL permission.
+                self._sync_slices(key, outcome)
             elif payload is None or expiry == _NO_KEY:
                 gone += [] if own is None else [key]
             else:
@@ -124,7 +129,7 @@ class Copier:
         refused = self._target.write(self._into, changed)
         for one in changed:
             if one.key in refused:
-                # Plain commands may succeed where RESTORE failed, or give a clearer error.
+                # RESTORE failed. Writing the key in slices may succeed, or give a clearer error.
                 self._sync_slices(one.key, outcome)
             else:
                 outcome.differed.append(one.key)
@@ -155,9 +160,9 @@ class Copier:
             outcome.failed[key] = str(error)
 
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
-        """Delete keys that are gone from the source, after checking that it has not lost its data."""
+        """Delete the target's copies of keys gone from the source, unless the source has lost its data."""
         for server in {self._source.server_of(key) for key in keys}:
-            server.verify()  # a replica or a proxy keeps its connections when the data behind it is replaced
+            server.verify()  # a replica's or proxy's data can be replaced without our connection breaking
         for key, reply in zip(
             keys, self._target.run(self._into, [("DEL", key) for key in keys]), strict=True
         ):

@@ -20,9 +20,9 @@ class Failures:
 
     def __init__(self) -> None:
         self.keys: dict[tuple[int, bytes], str] = {}
-        """The reason, by source database and key."""
+        """Why each key could not be copied, by (source database, key)."""
         self.more = 0
-        """Failures beyond `KEYS_MAX`. A later retry may have copied their keys."""
+        """Number of failures beyond `KEYS_MAX`. Their keys are not recorded, so retries never reduce it."""
         self._others: list[str] = []
 
     def __bool__(self) -> bool:
@@ -37,7 +37,7 @@ class Failures:
                 self.more += 1
 
     def add_other(self, what: str, reason: str) -> None:
-        """Record a failure that is not about a key, such as "the functions"."""
+        """Record that something other than a key was not copied; `what` is a phrase like "the functions"."""
         self._others.append(f"{what}: {reason}")
 
     def forget(self, database: int, keys: Iterable[bytes]) -> None:

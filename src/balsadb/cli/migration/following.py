@@ -12,9 +12,9 @@ from balsadb.errors import BalsaError, CommandError
 
 SETTING: Final = "notify-keyspace-events"
 NEEDED: Final = "KA"
-"""Keyspace channels (K) for all event classes (A)."""
+"""The required `notify-keyspace-events` flags: keyspace channels (K) for all event classes (A)."""
 CHANGED_MAX: Final = 1_000_000
-"""Maximum number of changed keys to track. An overflow forces another full comparison."""
+"""Maximum number of changed keys to track. If more change, all keys must be compared again."""
 PING_SECONDS: Final = 0.05
 WITHOUT_EVENTS: Final = "flushall", "flushdb", "swapdb"
 """Commands that change whole databases without a notification."""
@@ -31,13 +31,13 @@ class Follower:
         self._lock = threading.Condition()
         self._stopping = False
         self._original_setting: str | None = None
-        """The server's original setting, until it is restored."""
+        """The source's original `notify-keyspace-events`, until `stop` restores it."""
         self._received_until = 0.0
         """All notifications published before this monotonic time have arrived."""
         self._counters: list[str | None] = []
         self._has_gap = False
         self._fatal_error: BalsaError | None = None
-        """A permanent error of the subscription, which makes waiting for notifications pointless."""
+        """A permanent error of the subscription, if any. While it is set, nothing waits for notifications."""
 
     def start(self) -> None:
         """Enable notifications and subscribe. Raises CommandError if the server denies either."""
@@ -77,7 +77,7 @@ class Follower:
         return False
 
     def _read_counters(self) -> list[str | None]:
-        """Return the command statistics that reveal changes made without a notification."""
+        """Return the source's statistics for FLUSHALL, FLUSHDB and SWAPDB, which send no notifications."""
         stats = self._server.info("commandstats")
         return [stats.get(f"cmdstat_{name}") for name in WITHOUT_EVENTS]
 
@@ -104,7 +104,7 @@ class Follower:
         return by_database
 
     def stop(self) -> None:
-        """Stop, and restore the server's setting. Raises SourceUnreachable if that fails."""
+        """Stop, and restore the source's `notify-keyspace-events`. Raises SourceUnreachable if that fails."""
         self._stopping = True
         if self._original_setting is not None and not set(NEEDED) <= set(self._original_setting):
             before, self._original_setting = self._original_setting, None
@@ -132,7 +132,7 @@ class Follower:
                 time.sleep(RETRY_SECONDS)
 
     def _receive(self, line: Line) -> None:
-        """Send a PING and process notifications up to its reply, which proves that none is in flight."""
+        """Send a PING and process notifications until its reply, which arrives after all earlier ones."""
         asked = time.monotonic()
         message = line.ask(["PING"], asked + self._server.seconds)
         while message != [b"pong", b""]:

@@ -31,13 +31,13 @@ if TYPE_CHECKING:
     from rich.progress import Progress
 
 THREADS: Final = 4
-"""Worker threads. They mostly wait for the network, so the GIL is not a limit."""
+"""Number of worker threads. They mostly wait for the network, so the GIL is not a bottleneck."""
 IN_FLIGHT_MAX: Final = 4 * THREADS
 """Maximum number of key batches in flight."""
 PASSED_GROUPS: Final = 256
-"""Key batches that a pass processes before it catches up with client writes."""
+"""Number of key batches after which a scan pauses to copy the keys that clients have changed."""
 STREAMS_MAX: Final = 100_000
-"""Maximum number of streams with consumer groups to track. Beyond it, a switchover compares all keys."""
+"""Maximum number of streams with consumer groups to track. With more, all keys are compared again."""
 
 _Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
 
@@ -52,12 +52,15 @@ class Importer:
         self._selection = selection
         self._followers: list[Follower] = []
         self._copiers: dict[int, Copier] = {}
-        """One for each source database that has had keys during this import."""
+        """One `Copier` for each source database that has had keys during this import."""
         self._has_gap = False
         self._pool = ThreadPoolExecutor(THREADS)
         self._streams: set[tuple[int, bytes]] = set()
-        """Database and key of streams with consumer groups. XREADGROUP, XACK and XCLAIM send no
-        notification."""
+        """The (database, key) of each stream with consumer groups.
+
+        These are compared again at the end, because XREADGROUP, XACK and XCLAIM send no keyspace
+        notification.
+        """
 
     # ------------------------------------------------------------------------ steps
 
@@ -86,7 +89,7 @@ class Importer:
         return ""
 
     def copy(self, progress: Progress, is_new: bool = False) -> int:
-        """Copy the keys that the target lacks; return how many. `is_new`: the target is empty."""
+        """Copy the keys that the target lacks, and return how many. `is_new` assumes an empty target."""
         work = Copier.copy if is_new else Copier.copy_missing
         return self._pass(progress, "copied", self.source.scan, work)
 
@@ -95,8 +98,8 @@ class Importer:
         return self._pass(progress, "compared", self._scan_here, Copier.sync)
 
     def may_lack_keys(self) -> bool:
-        """Return whether the source may have changes that both the passes and the notifications missed."""
-        # A replica publishes no events while it resynchronizes.
+        """Return whether the source may have changes that no keyspace notification has reported."""
+        # A source that is a replica sends no keyspace notifications during a full resynchronization.
         return (
             self.has_gap()
             or self.has_untracked_changes
@@ -104,7 +107,7 @@ class Importer:
         )
 
     def shortfall(self, count: Callable[[Counts], int]) -> int:
-        """Return by how many keys the target falls short of `count`, summed over the databases."""
+        """Return how many fewer keys the target has than the source; `count` picks the source's figure."""
         return sum(
             max(0, count(counts) - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
             for number, counts in self.databases().items()
@@ -138,12 +141,12 @@ class Importer:
         return self._has_gap
 
     def forget_gap(self) -> None:
-        """Clear the gap flag at the start of a full comparison, which covers any lost notifications."""
+        """Reset `has_gap` before a full comparison, which finds the changes whose notifications were lost."""
         self.has_gap()
         self._has_gap = False
 
     def databases_only_here(self) -> list[int]:
-        """Return the selected databases of the target that have keys, and had none in the source."""
+        """Return the selected target databases that have keys although their source databases had none."""
         keyspace = parse_info(self._target.clerk(0).execute("INFO", "keyspace"))
         here = {int(name.removeprefix("db")) for name in keyspace}
         if (only := self._selection.only) is not None:
@@ -161,11 +164,11 @@ class Importer:
         except CommandError as error:
             if not is_refusal(error):
                 raise
-            if not str(error).startswith("ERR unknown command"):  # there are none before Redis 7.0
+            if not str(error).startswith("ERR unknown command"):  # Redis before 7.0 has no functions
                 self.failures.add_other("the functions", str(error))
 
     def close(self) -> None:
-        """Close all connections, and restore the source's settings."""
+        """Close all connections, and restore the source's `notify-keyspace-events`."""
         self._pool.shutdown(wait=False, cancel_futures=True)
         self._stop_following()
         self.source.close()
@@ -195,8 +198,9 @@ class Importer:
                 differed += self._sync(
                     number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
                 )
-                # No batch is in flight now, so none can overwrite newer values. Stop catching up after the
-                # initial key count, or a scan of the target could chase newly copied keys forever.
+                # No batch is in flight now, so copying the changed keys can't race with an older copy. Stop
+                # doing so once the scan has passed the initial key count, or a scan of the target could chase
+                # newly copied keys forever.
                 if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
                     self.catch_up()
         return differed

@@ -1,7 +1,7 @@
 """`balsadb import URL`: copies a running source while its clients keep writing.
 
-Keys that still differ are copied again, or reported at the end. With `--follow`, a switchover only has to
-wait for the last changes.
+Keys that still differ are copied again, or reported at the end. With `--follow`, changes are copied
+continuously, so that moving the clients to BalsaDB only has to wait for the last few.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from rich.progress import Progress
 
 ROUNDS_MAX: Final = 20
-"""Maximum number of catch-up rounds after a pass."""
+"""Maximum number of rounds of copying the keys that clients have changed, after a scan of all keys."""
 COMPARISONS_MAX: Final = 3
 """Maximum number of full comparisons when changes can't be tracked."""
 CAUGHT_UP_KEYS: Final = 1_000
-"""Catching up ends when a round has fewer changed keys than this."""
+"""The import counts as caught up with client writes once a round copies fewer changed keys than this."""
 PAUSE_SECONDS: Final = 0.5
 
 
 def import_(source: Source, target: Target, selection: Selection, resume: bool, follows: bool) -> bool:
-    """Copy a source into a cluster and compare them; True when they are equal. Closes both."""
+    """Copy `source` into `target`, and return whether they are equal afterwards. Closes both clients."""
     with closing(Importer(source, target, selection)) as importer:
         importer.check(resume)
         try:
@@ -68,7 +68,7 @@ def _catch_up(importer: Importer) -> None:
 
 
 def _follow(importer: Importer) -> None:
-    """Copy changes until Ctrl-C. The current round finishes first, or its keys would be lost."""
+    """Copy changed keys until Ctrl-C. The batch in progress is finished first, so that no change is lost."""
     stopping = False
 
     def stop(*_: object) -> None:
@@ -90,7 +90,7 @@ def _follow(importer: Importer) -> None:
 
 
 def _compare(importer: Importer, progress: Progress) -> int:
-    """Compare all keys until none differs or no change was missed; return how many still differ."""
+    """Compare all keys, repeatedly while changes may have been missed; return how many still differ."""
     for server in importer.source.servers:
         server.wait_for_master()
     differed = 0

@@ -64,7 +64,7 @@ class Login:
 
 
 def _context(flags: Flags) -> SSLContext:
-    """Build the TLS context. Unset flags fall back to BalsaDB's TLS settings plus the system CAs."""
+    """Build the source's TLS context. Unset `--source-tls-*` flags default to `--tls-*` and system CAs."""
     from balsadb.util import tls  # ssl takes a while to import
 
     ours = from_environment() or Tls()

@@ -11,7 +11,7 @@ from balsadb.kv.store.databases import DATABASES
 
 
 class Selection(NamedTuple):
-    """By default every database is imported into the one with the same number."""
+    """The source databases to import. By default each goes into the target database with the same number."""
 
     only: int | None = None
     into: int | None = None
@@ -21,7 +21,7 @@ class Selection(NamedTuple):
         return self.only in (None, database)
 
     def target(self, database: int) -> int:
-        """Return the target of a source database. Raises UsageError if it is out of range."""
+        """Return the target database for a source database. Raises UsageError if that is out of range."""
         number = database if self.into is None else self.into
         if number >= DATABASES:
             raise UsageError(

@@ -1,4 +1,4 @@
-"""One server of the source. The commands sent to it change no data, so they are safe to retry."""
+"""A client for one server of an import's source. Its commands change no data, so they are safe to retry."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ RETRY_SECONDS: Final = 0.5
 SCANNED: Final = 512
 """The `COUNT` of `SCAN`, and the size of a batch of keys."""
 MASTER_SILENCE_SECONDS: Final = 15.0
-"""How long a replica may receive nothing from its master, which pings every 10 s by default."""
+"""How long a source replica may hear nothing from its master, which by default pings it every 10 s."""
 _RESET_SECONDS: Final = 5.0
 _CLOCK_SLACK_SECONDS: Final = 60
-"""Allowed drift between our clock and the uptime of a server that reports no `run_id`."""
+"""For a server without `run_id`: how far its uptime may lag our clock before it counts as restarted."""
 _TRANSIENT: Final = frozenset({"BUSY", "LOADING", "TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN"})
-"""Transient errors about the server, not about a key; the command is retried."""
+"""Error codes that mean that the server is temporarily unavailable; the command is retried."""
 _REDIRECTS: Final = frozenset({"MOVED", "ASK"})
 _REPLY_TYPES: Final[dict[Word, type]] = {
     **dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN", "LRANGE", "XRANGE", "XPENDING", "XINFO"), list),
@@ -68,12 +68,12 @@ class Server:
     """
 
     def __init__(self, login: Login, seconds: float) -> None:
-        """`seconds` is the reply timeout, and also how long an outage is retried."""
+        """Create a client. `seconds` is the reply timeout, and also how long to retry during an outage."""
         self.name = format_address(*login.address)
         self.seconds = seconds
         self._login = login
         self._connections: dict[tuple[int, int], Line] = {}
-        """By thread and database."""
+        """The open connections, by (thread id, database)."""
         self._lock = threading.Lock()
         self._last_info: dict[str, str] = {}
         """The fields of the latest INFO reply."""
@@ -110,7 +110,7 @@ class Server:
                 self._drop(database)
                 problem = str(error)
             except KeyboardInterrupt:
-                self._drop(database)  # the next command would get this one's reply
+                self._drop(database)  # otherwise the next command would read the interrupted command's reply
                 raise
             if time.monotonic() > deadline or not self._last_info or self._is_closed:
                 raise SourceUnreachable(f"the source can't be read: {problem}")
@@ -131,7 +131,7 @@ class Server:
                 int(fields.get(n, 0)) for n in ("expires", "subexpiry", "keys_with_volatile_items")
             )
             found[int(name.removeprefix("db"))] = Counts(keys, max(0, keys - expiring))
-        if not found and (keys := self.ask(0, "DBSIZE")):  # a proxy may leave the section empty
+        if not found and (keys := self.ask(0, "DBSIZE")):  # a proxy may leave INFO's keyspace section empty
             found[0] = Counts(keys, 0)
         return found
 
@@ -146,7 +146,7 @@ class Server:
                 return
 
     def reset(self, setting: str, value: str) -> None:
-        """Restore a setting in one short attempt, even if the server would fail `verify`."""
+        """Restore a setting with CONFIG SET in one short attempt, even if `verify` would fail."""
         login, seconds = self._login, min(self.seconds, _RESET_SECONDS)
         try:
             with Line(login.address, seconds, login.credentials, login.tls or False) as line:
@@ -159,7 +159,7 @@ class Server:
     # ------------------------------------------------------------------- identity
 
     def verify(self) -> dict[str, str]:
-        """Return the INFO fields. Raises SourceError if the data is stale or was replaced."""
+        """Return the INFO fields. Raises SourceError if the server has restarted or is a stale replica."""
         fields = parse_info(self.ask(0, "INFO"))
         self._check(fields)
         return fields
@@ -170,7 +170,10 @@ class Server:
         return _is_replica(self._last_info)
 
     def wait_for_master(self) -> None:
-        """Wait until a replica hears from its master: a dead link is reported as up for a minute."""
+        """If the server is a replica, wait until its replication offset advances.
+
+        `master_link_status` is not enough: Redis reports a dead link as up for a minute.
+        """
         offset = self.verify().get("master_repl_offset")
         seconds = max(self.seconds, MASTER_SILENCE_SECONDS)
         deadline = time.monotonic() + seconds
@@ -191,7 +194,8 @@ class Server:
             if _is_replica(fields):
                 if fields.get("master_link_status") != "up":
                     raise self._stale("has lost its master")
-                # A failover keeps the old replication id as master_replid2; a restarted master does not.
+                # After a failover the old replication id is kept as master_replid2. If it is in neither
+                # field, the master has restarted or is a different one.
                 if before.get("master_replid") not in (
                     fields.get("master_replid"),
                     fields.get("master_replid2"),

@@ -23,7 +23,7 @@ SLICE_BYTES: Final = 1024 * 1024
 TOO_LONG: Final = REPLY_TOO_LONG.text.decode()
 """The error for a reply that is too large to be sent or received."""
 _FIRST_SLICE: Final = 8
-"""Items in the first request, when their size is still unknown."""
+"""Number of items in the first request for a value, when the size of its items is still unknown."""
 
 Item: TypeAlias = tuple[bytes, ...]
 """One item of a value: (value,) for a string, (element,) for a list or set, (score, member) for a sorted set,
@@ -34,7 +34,7 @@ class Value(NamedTuple):
     """The value of a key. Its items can be iterated once."""
 
     kind: str
-    """The reply of TYPE."""
+    """The value's type, as TYPE reports it."""
     items: Iterable[Item]
     stream: Entries | None = None
     """The groups and counters of a stream."""
@@ -61,11 +61,14 @@ def _check_string(size: int) -> None:
 
 
 _Reader: TypeAlias = Callable[[Ask, bytes, Any, int], tuple[list[Item], Any]]
-"""Reads about `count` items from a cursor (initially 0); returns them and the next cursor, or None."""
+"""A function that reads about `count` items of a collection, starting at a cursor (initially 0).
+
+It returns the items and the next cursor, which is None at the end.
+"""
 
 
 def _items(reader: _Reader, ask: Ask, key: bytes) -> Iterator[Item]:
-    """Yield all items, sizing each request by the average item size of the previous one."""
+    """Yield all items, sizing each request by the average item size in the previous reply."""
     position: Any = 0
     count = min(SLICE, _FIRST_SLICE)
     while position is not None:
@@ -107,7 +110,7 @@ def _read_hash(ask: Ask, key: bytes, cursor: Any, count: int) -> tuple[list[Item
 
 
 def _with_expiry(ask: Ask, key: bytes, fields: list[bytes], values: list[Any]) -> list[Item]:
-    """Return the items of a hash, without those that have expired since their values were read."""
+    """Return (field, value, expiry time) items for hash fields, omitting any that have expired meanwhile."""
     times: list[int] = []
     for some in batches(fields, len, SLICE_BYTES, SLICE):
         try:
@@ -115,7 +118,7 @@ def _with_expiry(ask: Ask, key: bytes, fields: list[bytes], values: list[Any]) -
         except CommandError as error:
             if not str(error).startswith("ERR unknown command"):
                 raise
-            times += [-1] * len(some)  # no field expires before Redis 7.4 and Valkey 9
+            times += [-1] * len(some)  # servers before Redis 7.4 and Valkey 9 have no field expiry
     found = zip(fields, values, times, strict=True)
     return [(field, value, b"%d" % time if time > 0 else b"") for field, value, time in found if time != -2]
 
@@ -213,7 +216,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         except CommandError as error:
             if str(error) != TOO_LONG:
                 raise
-            return False  # the target's items are larger, so they differ
+            return False  # only the target's reply is too long, so the values differ
         start += len(items)
     if value.stream is None:
         return True

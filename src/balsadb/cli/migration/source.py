@@ -106,7 +106,7 @@ class Source:
 
 
 def _connect(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str]]:
-    """Connect, with TLS if it turns out to be needed; return the login, server and INFO fields."""
+    """Connect, with TLS if the source requires it; return the `Login`, the `Server` and its INFO fields."""
     server = Server(login, seconds)
     try:
         return login, server, server.verify()
@@ -124,7 +124,8 @@ def _connect(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str
             f"the source at {server.name} speaks TLS; write rediss://, "
             "and give a private CA with --source-tls-ca"
         )
-    return _connect(login.with_tls(), seconds)  # `--tls-ca` alone serves both sides
+    # Use the target's TLS settings, such as `--tls-ca`, for the source too.
+    return _connect(login.with_tls(), seconds)
 
 
 def _read_slots(server: Server, own_host: str) -> tuple[_Slots, dict[bytes, Address]]:

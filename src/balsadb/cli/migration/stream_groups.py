@@ -1,4 +1,4 @@
-"""Reads and rebuilds a stream's consumer groups and counters with plain commands."""
+"""Reads and rebuilds a stream's consumer groups and counters, without DUMP and RESTORE."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Ask: TypeAlias = Callable[..., Any]
 """Runs a command, given as arguments, and returns the reply. Raises CommandError."""
 
 PENDING_SLICE: Final = 1_000
-"""Pending entries that are read at a time."""
+"""Number of pending entries that one XPENDING reads."""
 
 
 def parse_id(text: bytes) -> bytes:
@@ -27,7 +27,7 @@ def parse_id(text: bytes) -> bytes:
 
 
 def after(text: bytes) -> bytes | None:
-    """Return the next id, or None after the maximum. Redis before 6.2 has no exclusive ranges."""
+    """Return the stream id after `text`, or None if there is none. Redis before 6.2 lacks `(id` ranges."""
     id = next_id(parse_id(text))
     return None if id is None else show_id(id)
 
@@ -36,7 +36,8 @@ def read(ask: Ask, key: bytes) -> Entries:
     """Return a stream's counters and consumer groups, without its entries."""
     info = pairs(ask("XINFO", "STREAM", key))
     last, deleted = parse_id(info["last-generated-id"]), parse_id(info.get("max-deleted-entry-id", b"0-0"))
-    stream = Entries([], last, deleted, info.get("entries-added", info["length"]))  # both since Redis 7.0
+    # `entries-added` and `max-deleted-entry-id` exist only since Redis 7.0.
+    stream = Entries([], last, deleted, info.get("entries-added", info["length"]))
     for reply in map(pairs, ask("XINFO", "GROUPS", key)):
         count = reply.get("entries-read")
         group = ReadingGroup(
@@ -59,7 +60,8 @@ def _read_consumers(ask: Ask, key: bytes, group: ReadingGroup) -> None:
         for text, name, idle_ms, deliveries in found:
             id = parse_id(text)
             group.pending[id] = now - idle_ms if idle_ms >= 0 else 0, deliveries
-            # The consumer may be new, or the unnamed owner of entries released by XNACK.
+            # XINFO CONSUMERS may not have listed this consumer: it may be new, or be the unnamed owner of
+            # entries released by XNACK.
             consumers.setdefault(name, Consumer(name, now, -1, [])).pending.append(id)
         start = after(found[-1][0])
     group.consumers.extend(consumers.values())
@@ -72,7 +74,7 @@ def now_ms(ask: Ask) -> int:
 
 
 def comparable(stream: Entries) -> object:
-    """Return the state, besides entries, that must match between copies. Timestamps are excluded."""
+    """Return a stream's last id and consumer groups, without timestamps, for comparing two copies."""
     return stream.last, {
         group.name: (
             group.delivered,
@@ -84,7 +86,7 @@ def comparable(stream: Entries) -> object:
 
 def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) -> Iterator[Command]:
     """Yield the commands that rebuild a stream. Each of `entries` is (id as text, *fields)."""
-    yield "XGROUP", "CREATE", key, b"", 0, "MKSTREAM"  # the only command that makes an empty stream
+    yield "XGROUP", "CREATE", key, b"", 0, "MKSTREAM"  # create an empty stream, through a temporary group
     yield "XGROUP", "DESTROY", key, b""
     for group in stream.groups:
         count = ("ENTRIESREAD", group.read) if group.read >= 0 else ()

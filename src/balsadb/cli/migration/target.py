@@ -18,7 +18,7 @@ from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
-"""Maximum size of a pipeline, unless it has a single command. Larger payloads are written in slices."""
+"""Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
 _PROBE_SECONDS: Final = 10.0
@@ -33,14 +33,14 @@ class Stored(NamedTuple):
     date_ms: int
     """The expiry time in Unix milliseconds; 0 for none."""
     payload: bytes
-    """As DUMP returns it."""
+    """The value, serialized as by DUMP."""
 
 
 class Target:
     """A client for the target cluster. Thread-safe. Database numbers are those of the target.
 
-    An outage is retried for `seconds` and then raises `NotApplied` or `OutcomeUnknown`; it is never returned
-    as an error reply.
+    During an outage, calls are retried for `seconds` and then raise `NotApplied` or `OutcomeUnknown`. These
+    two are always raised, never returned among the replies.
     """
 
     def __init__(self, contact: Contact, seconds: float) -> None:
@@ -50,7 +50,7 @@ class Target:
         self._lock = threading.Lock()
 
     def check_login(self) -> None:
-        """Fail fast on wrong TLS flags or a wrong password, where a Clerk would keep retrying."""
+        """Fail fast on wrong TLS flags or a wrong password, instead of letting a Clerk retry."""
         failures: list[ClientError] = []
         for address in self._contact.addresses:
             try:
@@ -59,7 +59,7 @@ class Target:
                 refusal = str(error).partition(" ")[2]
                 raise AuthenticationError(f"{error.code} BalsaDB refuses the login: {refusal}") from None
             except CommandError:
-                return  # this user may not PING
+                return  # the login worked; the user only lacks ACL permission for PING
             except ClientError as error:
                 failures.append(error)
             else:
@@ -102,7 +102,8 @@ class Target:
         large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
         restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
         replies = self.run(database, restores)
-        # RESTORE rejects huge collections, and below feature level 4 also recent RDB versions.
+        # Retry in slices what RESTORE rejected: huge collections, and below feature level 4 also payloads of
+        # recent RDB versions.
         large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
         for one in large:
             try:

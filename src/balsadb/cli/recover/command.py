@@ -30,10 +30,12 @@ def recover(
 ) -> None:
     """Recover a cluster that has permanently lost the majority of its nodes.
 
-    Name the data directories that are left, of stopped nodes; without any, the servers that still answer are
-    looked at. The report says which node has the longest safe log and what may be lost, and changes nothing.
-    With --confirm that node becomes the only voter of the cluster, which gets a new id, so that every other
-    node of the old cluster is refused from then on. New nodes join it on empty directories, under new ids.
+    Name the data directories of the surviving nodes, which must be stopped. Without directories, the servers
+    that still answer are examined. The command reports which node has the longest safe log and which writes
+    may be lost, and changes nothing.
+
+    With --confirm, that node becomes the only voter. The cluster gets a new id, so all other old nodes are
+    refused from then on. New nodes must join with empty directories and new ids.
 
     \b
     balsadb recover --servers db1:7001,db2:7001,db3:7001

@@ -1,7 +1,8 @@
 """recover: report on a cluster without a majority, and make one node its sole voter (rule M4).
 
-Nothing changes without the confirmation word that the report ends with. It names the node, the end of its log
-and the cluster, so a line from the shell history has no effect on other data, nor twice on the same.
+Nothing changes unless `--confirm` gives the confirmation word that the report prints. That word names the
+node, its last log entry and the cluster id. So a command repeated from the shell history can't affect other
+data, or recover the same data twice.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ from balsadb.storage.repair.view import StoredEntryFailed, committed_machine
 from balsadb.storage.state.rocksdb import Current
 
 ID_BYTES = 16
-"""Length of a cluster id, the same as of the one that a first leader generates."""
+"""Length of a cluster id, the same as when a cluster's first leader generates one."""
 
 
 def from_directories(directories: Sequence[str], confirm: str | None, force: bool, as_json: bool) -> bool:
-    """Report on the data directories of stopped nodes; if confirmed, recover the safest one.
+    """Report on the data directories of stopped nodes; if confirmed, recover from the longest safe log.
 
-    Returns False if none of them is usable.
+    Returns False if no directory is usable.
     """
     os.umask(0o077)
     for directory in directories:
@@ -69,7 +70,7 @@ def from_directories(directories: Sequence[str], confirm: str | None, force: boo
 
 
 def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json: bool) -> bool:
-    """Report on the servers that answer; False: none of them is fit. Nothing is changed over the network."""
+    """Report on the running servers without changing them. Return False if none can be recovered from."""
     if confirm is not None:
         raise UsageError("--confirm needs the data directory: stop the node, and name its directory")
     found, stuck = [], 0
@@ -129,13 +130,13 @@ def _live(place: str, status: Mapping[str, Any]) -> Survivor:
 
 
 def word_for(chosen: Survivor) -> str:
-    """Return the confirmation word for recovering from a survivor."""
+    """Return the word that `--confirm` needs in order to recover from the node `chosen`."""
     cluster = chosen.cluster_id.hex()[:8]
     return f"node-{chosen.node}-entry-{chosen.last_index}-term-{chosen.last_term}-of-{cluster}"
 
 
 def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
-    """Return the survivor to recover from. Raises UsageError if the recovery must not happen."""
+    """Return the node to recover from. Raises UsageError if the recovery must not happen."""
     chosen = judgement.chosen
     if chosen is None:
         raise UsageError(f"nothing is recovered: {'; '.join(_unfit(judgement.survivors))}")
@@ -146,7 +147,7 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
     if judgement.majority and not force:
         raise UsageError(f"nothing is recovered: {_needless(judgement)}")
     if confirm != word_for(chosen):
-        # The right word is not told here, so that the operator has to read the report.
+        # The error does not reveal the right confirmation word, so that the operator has to read the report.
         raise UsageError(
             f"nothing is recovered: {confirm!r} is not the word with which the report on these very data "
             "ends; read it again, without --confirm"
@@ -161,9 +162,10 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
 
 
 def _recovered(judgement: Judgement) -> int:
-    """Return the number of the recovery that has led to the present, lone voter; 0 when there was none."""
+    """Return how often the cluster was recovered, if the chosen node is already its only voter; else 0."""
     configuration, chosen = judgement.configuration, judgement.chosen
-    # Another node may have become the sole voter since, or be about to, and may itself be lost.
+    # An earlier recovery counts only if the chosen node is the only voter. Another node may have taken over
+    # that role since, and then been lost.
     alone = chosen is not None and {*configuration.voters, *configuration.outgoing} == {chosen.node}
     return len(configuration.former) if alone else 0
 
@@ -178,14 +180,14 @@ def _needless(judgement: Judgement) -> str:
 
 
 def _try_log(report: Report) -> None:
-    """Apply all of a log in memory, as a recovery would on the disk. Raises StoredEntryFailed."""
+    """Apply a node's whole log in memory, as a dry run of the recovery. Raises StoredEntryFailed."""
     assert report.meta is not None
     current = None if report.state is None else Current(report.state.path, report.state.installed)
     try:
         with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
             pass
     except (DataError, FileNotFoundError):
-        if report.process is None:  # otherwise the running node has replaced these files
+        if report.process is None:  # if the node is running, it has merely replaced the files meanwhile
             raise
 
 
@@ -230,7 +232,7 @@ def _next_step(
 
 
 def _live_step(judgement: Judgement, stuck: int) -> tuple[str, str]:
-    """Like `_next_step`, for running servers; `stuck` is a failed entry at which one waits, or 0."""
+    """Like `_next_step`, for running servers. `stuck` is the failed log entry that blocks one (0: none)."""
     chosen = judgement.chosen
     if chosen is None:
         return "None of these servers can carry the cluster on. Restore the newest backup.", ""
@@ -267,7 +269,7 @@ def _report(judgement: Judgement, as_json: bool, step: Callable[[], tuple[str, s
     for line in [*_unfit(judgement.survivors), *_findings(judgement)]:
         say(line)
     say("")
-    say(step()[0])  # last, because it may run an entry that never ends
+    say(step()[0])  # print the advice last: `step` replays the log, where an entry may hang
     return judgement.chosen is not None
 
 
@@ -324,7 +326,7 @@ def _unfit(survivors: Iterable[Survivor]) -> list[str]:
 
 
 def _findings(judgement: Judgement) -> Iterable[str]:
-    """Say which log is the safest one, and what may be lost."""
+    """Yield the report's lines on which node has the longest safe log, and which writes may be lost."""
     chosen = judgement.chosen
     if chosen is None:
         return

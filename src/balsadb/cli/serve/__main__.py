@@ -1,7 +1,8 @@
-"""A server without the command line's parser.
+"""Starts a server without loading the command-line parser.
 
-`python -m balsadb.cli.serve --config FILE.toml` is `balsadb serve --config FILE.toml` without the parts that
-read other flags and variables, which take a third of a server's start. Local clusters start many.
+`python -m balsadb.cli.serve --config FILE.toml` is like `balsadb serve --config FILE.toml`, but takes no
+other flags or their environment variables. That saves a third of the startup time, which matters for local
+clusters.
 """
 
 from __future__ import annotations

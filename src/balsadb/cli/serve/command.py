@@ -261,12 +261,12 @@ def serve(
 ) -> None:
     """Run one server.
 
-    Without a flag it is a database of one node on this machine, at 127.0.0.1:7001, with its data where the
-    system expects that of a service: ~/.local/state/balsadb, or /var/lib/balsadb for root. Its first line
-    names both. Others may join it later: on the same machine they need a directory of their own and no more.
+    Without flags, this runs a single-node database at 127.0.0.1:7001, with its data in
+    ~/.local/state/balsadb, or /var/lib/balsadb for root. The first line of output shows the address and the
+    directory. More nodes can join later; on the same machine they only need --join and their own --data-dir.
 
-    Ends with 0 after SIGTERM, 2 when the settings make no sense or an address is taken, and 3 when it can't
-    trust its data or its disk; it should not be restarted automatically then.
+    The exit status is 0 after SIGTERM, 2 if the settings are invalid or an address is taken, and 3 if the
+    node can't trust its data or its disk. After status 3 it should not be restarted automatically.
 
     \b
     balsadb serve
@@ -276,7 +276,7 @@ def serve(
     balsadb serve --id 4 --data-dir /var/lib/balsadb --listen db4:7001 --peer-listen db4:8001 --join db1:7001
     balsadb serve --config node-1.toml
 
-    A node that other machines can reach must be told how it knows them: see docs/security.md.
+    A node that other machines can reach needs authentication settings: see docs/security.md.
     """
     from balsadb.cli.serve.run import serve as run
 

@@ -1,4 +1,4 @@
-"""serve: merge flags, variables and the file into one configuration, and run a server with it."""
+"""Runs `balsadb serve`, with a configuration merged from flags, environment variables and a file."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from balsadb.errors import BalsaError, UsageError
 from balsadb.testing import EXIT_WITH_STDIN
 
 DRAIN_SECONDS = 10.0
-"""How long a server whose parent is gone may take to stop in good order."""
+"""How long a server may take to shut down gracefully after its parent process has died."""
 
 
 def serve(settings: Mapping[str, object], config_file: str | None) -> None:
-    """Run a server until SIGTERM or SIGINT. `settings` by field name; what is None comes from the file."""
+    """Run a server until SIGTERM or SIGINT. Values in `settings` other than None override `config_file`."""
     from balsadb.cli.alone import complete
     from balsadb.server.config import make_config, read_config_file
 
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until there is something to reload
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # ignore SIGHUP until the server installs its reload handler
     from_file = read_config_file(config_file) if config_file else {}
     given = {name: value for name, value in settings.items() if value not in (None, [])}
     config = make_config(complete({**from_file, **given}))
@@ -30,7 +30,7 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
     from balsadb.server.runtime.failure import EXIT_FAULT
     from balsadb.server.telemetry.event_log import event_log
 
-    # Only this user may read the database, also the files that RocksDB makes.
+    # Make all files, including RocksDB's, accessible only to this user.
     os.umask(0o077)
 
     if os.environ.get(EXIT_WITH_STDIN):
@@ -45,7 +45,7 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
 
 
 def _leave_with_parent() -> None:
-    """Exit when standard input ends: it is a pipe that closes when our parent closes it or dies."""
+    """Shut the server down when standard input, a pipe from the parent process, is closed."""
     while os.read(0, 1024):
         pass
     os.kill(os.getpid(), signal.SIGTERM)

@@ -1,7 +1,7 @@
 """`balsadb shell`: a prompt for commands, or commands from a file or another program.
 
-conversation.py   where each command goes: to a Clerk, or over a connection of its own
-answers.py        answers as people read them, and as programs do
-guidance.py       what is known of a command while it is typed
+conversation.py   routes each command to a Clerk or to a dedicated connection
+answers.py        formats replies for the prompt and for pipes
+guidance.py       completion and inline help
 prompt.py         the prompt itself, with its history
 """

@@ -1,4 +1,4 @@
-"""Formats replies: for people at a prompt, and for programs that read a pipe.
+"""Formats replies for the interactive prompt, or raw for a pipe.
 
 At a prompt, unprintable characters in keys and values are shown as escapes that can be typed back in, so they
 can't control the terminal. Replies that consist of pairs become tables.
@@ -29,7 +29,7 @@ _ESCAPES: Final = {"\n": r"\n", "\r": r"\r", "\t": r"\t", "\a": r"\a", "\b": r"\
 
 
 def quoted(value: bytes) -> str:
-    """Return a value between quotes, as it can be typed."""
+    """Return a value in double quotes, escaped so that it can be typed at the prompt."""
     return f'"{_escaped(_SPECIAL.sub(lambda found: chr(92) + found[0], _text(value)))}"'
 
 
@@ -49,7 +49,7 @@ def _hex(character: str) -> str:
 
 
 def plain(reply: Reply) -> bytes:
-    """Return an answer for programs: values as they are, one a line."""
+    """Format a reply for a pipe: raw values, one per line."""
     match reply:
         case bytes():
             return reply
@@ -64,7 +64,7 @@ def plain(reply: Reply) -> bytes:
 
 
 def shown(argv: Sequence[bytes], reply: Reply) -> str:
-    """Format a reply for people, without a trailing newline."""
+    """Format a reply for the interactive prompt, without a trailing newline."""
     if isinstance(reply, bytes) and TEXTS.fullmatch(b" ".join(argv[:2])):
         return "\n".join(map(printable, reply.decode(errors="replace").splitlines()))
     table = _table(argv, reply) if isinstance(reply, list) and reply else None
@@ -96,7 +96,7 @@ def _items(items: list[Reply], indent: str) -> str:
 
 
 def _table(argv: Sequence[bytes], reply: list[Reply]) -> list[list[str]] | None:
-    """Return the rows of an answer that is a table, the headings first."""
+    """Return a reply as table rows, the headings first; None if it is not shown as a table."""
     name, words = argv[0].upper(), {word.upper() for word in argv[1:]}
     if (name in PAIRED or words & PAIRED_WITH) and _is_flat(reply) and len(reply) % 2 == 0:
         first, second = ("field", "value") if name.startswith(b"H") else ("member", "score")
@@ -147,7 +147,7 @@ def _columns(rows: list[list[str]]) -> str:
 
 
 def _width(text: str) -> int:
-    """Return how many columns of a terminal a text takes."""
+    """Return the width of a text in terminal columns."""
     from prompt_toolkit.utils import get_cwidth
 
     return get_cwidth(text)

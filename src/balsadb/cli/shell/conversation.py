@@ -40,7 +40,7 @@ _RETRY_SECONDS: Final = 0.2
 
 
 class _PlainClerk(BlockingClerk):
-    """A Clerk whose answers are as the servers gave them."""
+    """A Clerk that returns raw RESP replies instead of Python values."""
 
     def ask(self, argv: Sequence[bytes]) -> Reply:
         answer: Reply = self._run(_plain(argv))
@@ -67,7 +67,7 @@ class Conversation:
         self.queued: list[list[bytes]] | None = None
         """Commands since MULTI; None outside of a transaction."""
         self.watched: list[bytes] = []
-        """Keys whose change keeps the next EXEC from running."""
+        """The keys under WATCH; a change to one aborts the next EXEC."""
         self._contact = contact
         self._seconds = seconds
         self._is_spoiled = False
@@ -89,12 +89,12 @@ class Conversation:
         }
 
     def members(self) -> list[Address]:
-        """Return where the members are, the leader first."""
+        """Return the client addresses of the members, the leader first."""
         try:
             return read_members(self._clerk.execute("CLUSTER", "SLOTS")) or self._contact.addresses
         except AuthenticationError:
             raise
-        except CommandError:  # this user may not ask
+        except CommandError:  # the user has no ACL permission for CLUSTER SLOTS
             return self._contact.addresses
 
     def run(self, argv: list[bytes]) -> Reply:
@@ -109,11 +109,11 @@ class Conversation:
         return self._clerk.ask(argv)
 
     def look(self, argv: list[bytes]) -> Reply:
-        """Run a read outside any transaction of the session. Thread-safe."""
+        """Run a read at once, even if the shell is inside MULTI. Thread-safe."""
         return self._clerk.ask(argv)
 
     def listen(self, argv: list[bytes]) -> Iterator[Reply]:
-        """Yield the messages pushed after a command, and a `Status` at each reconnect to another server."""
+        """Run SUBSCRIBE, MONITOR or the like, and yield its messages, and a `Status` at each reconnect."""
         if self.queued is not None:
             raise CommandError(f"ERR {argv[0].decode(errors='replace')} is not allowed in a transaction")
         while True:
@@ -223,7 +223,7 @@ class Conversation:
     # ------------------------------------------------------------------- one node
 
     def _ask_one_node(self, argv: Sequence[bytes]) -> Reply:
-        """Send a command over the session's dedicated connection."""
+        """Send a command over the shell's dedicated connection to one node, connecting if needed."""
         if self._line is None:
             self._line = self._connect()[1]
         try:
@@ -234,7 +234,7 @@ class Conversation:
             raise type(error)(f"{error}{lost}") from None
         except CommandError:
             if self._in_transaction:
-                self._drop_line()  # else it would stay in the middle of a transaction
+                self._drop_line()  # otherwise the connection would stay inside MULTI
             raise
 
     def _connect(self) -> tuple[str, Line]:

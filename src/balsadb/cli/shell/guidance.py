@@ -22,7 +22,7 @@ _OPTION: Final = re.compile(r"\b[A-Z][A-Z-]+\b")
 _PLAIN: Final = re.compile(r"[^\s\"'\\]+")
 
 Keys = Callable[[bytes], Iterable[bytes]]
-"""Returns the keys that begin with a prefix."""
+"""A function that returns the keys that begin with a given prefix."""
 
 
 def candidates(text: str, find_keys: Keys) -> Iterator[tuple[str, int, str]]:
@@ -60,12 +60,12 @@ def candidates(text: str, find_keys: Keys) -> Iterator[tuple[str, int, str]]:
 
 
 def visible_commands() -> list[Command]:
-    """Return the commands that people type."""
+    """Return all commands except the internal ones, whose names contain a dot."""
     return [command for command in COMMANDS.values() if b"." not in command.name]
 
 
 def describe(text: str) -> str:
-    """Return the syntax and the meaning of the command that a text begins with; nothing for none."""
+    """Return the syntax and summary of the command that `text` begins with; empty if it is unknown."""
     words = text.split(maxsplit=2)
     if not words:
         return ""
@@ -81,7 +81,7 @@ def describe(text: str) -> str:
 
 
 def overview(name: str) -> str:
-    """Return what `help` prints: of a command, of a group such as `list`, or of everything."""
+    """Return the `help` text for a command, for a group such as `list`, or else for all commands."""
     if known := describe(name):
         return known
     groups: dict[str, list[str]] = {}

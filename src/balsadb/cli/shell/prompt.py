@@ -1,4 +1,4 @@
-"""`balsadb shell` itself: reads commands, has them run, and prints the answers."""
+"""The main loop of `balsadb shell`: reads commands, runs them, and prints the replies."""
 
 from __future__ import annotations
 
@@ -30,18 +30,21 @@ if TYPE_CHECKING:
     from prompt_toolkit.history import History
 
 HISTORY: Final = "BALSADB_HISTORY"
-"""Environment variable that names the history file; empty disables it."""
+"""Environment variable that names the history file; an empty value keeps the history in memory only."""
 SECRETS: Final = frozenset(("AUTH", "HELLO", "ACL", "MIGRATE"))
 """Commands that are left out of the history, because they may contain a password."""
 UNBALANCED: Final = "a quote is not closed, or something follows a closing quote"
 KEYS_SHOWN: Final = 50
-"""Keys that are offered at a time."""
+"""Maximum number of keys that completion offers."""
 REFRESH_SECONDS: Final = 1.0
-"""How often the watched values are read."""
+"""Interval at which the toolbar rereads the values of the keys under WATCH."""
 
 
 def shell(contact: Contact, seconds: float, database: int | None, command: list[str]) -> bool:
-    """Run one command, or all that standard input has, or those that are typed. False: one has failed."""
+    """Run `command`, or else the commands from standard input or the prompt.
+
+    Returns False if a command failed, except at the interactive prompt.
+    """
     if database is None:
         database = find_target(contact.servers).database
     with closing(Conversation(contact, seconds, database)) as conversation:
@@ -64,14 +67,14 @@ def _run_line(conversation: Conversation, line: bytes) -> bool:
 
 
 def _run_plainly(conversation: Conversation, argv: list[bytes]) -> bool:
-    """Run a command and print its answers as they are."""
+    """Run a command, print its raw replies, and return whether it succeeded."""
     try:
         for reply in _answers(conversation, argv):
             _write(plain(reply))
             if isinstance(reply, ErrorReply):
                 return False
     except NotApplied:
-        raise  # no server answers: the next command would wait as long
+        raise  # no server answers, so stop instead of letting every further command time out
     except BalsaError as error:
         _write(str(error).encode())
         return False
@@ -94,10 +97,10 @@ class _Prompt:
     def __init__(self, conversation: Conversation) -> None:
         self._conversation = conversation
         self._values: dict[bytes, str] = {}
-        """The watched keys with what they hold."""
+        """The keys under WATCH, each with a short description of its value."""
 
     def run(self) -> None:
-        """Read and run commands until the end."""
+        """Read and run commands until `exit`, `quit` or Ctrl-D."""
         members = self._conversation.members()
         say(f"BalsaDB {__version__} at {format_addresses(members)}. Tab completes, help explains.")
         Thread(target=self._follow, name="watched values", daemon=True).start()

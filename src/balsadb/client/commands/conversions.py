@@ -38,7 +38,7 @@ def pairs(reply: Any) -> dict[Any, Any]:
 
 
 def named(reply: Any) -> dict[str, Any]:
-    """Turn a flat list into a dict with `str` keys, for names that the server defines."""
+    """Turn a flat list of names and values into a dict with `str` keys, for replies such as XINFO's."""
     return {name.decode(): value for name, value in pairs(reply).items()}
 
 
@@ -48,7 +48,7 @@ def several(first: Values, more: tuple[Word, ...] = ()) -> list[Word]:
 
 
 def options(**given: object) -> list[object]:
-    """Encode keyword options: True gives the name, None and False nothing, others name and value."""
+    """Encode keyword options as arguments: `NX=True, XX=False, EX=5, PX=None` gives `NX EX 5`."""
     words: list[object] = []
     for name, value in given.items():
         if value is not None and value is not False:
@@ -62,11 +62,11 @@ def flat(items: Mapping[Any, Value]) -> list[object]:
 
 
 def together(what: str, *values: object) -> None:
-    """Raise UsageError unless all of `values` are given, or none."""
+    """Raise UsageError if some of `values` are given and others are not."""
     if len({value is None for value in values}) > 1:
         raise UsageError(f"{what} belong together: give both or none")
 
 
 def duration(time: int | timedelta, per_second: int = 1) -> int:
-    """Convert a `timedelta` to whole units of 1 / `per_second` seconds; an int is returned as it is."""
+    """Convert a `timedelta` to an integer with `per_second` units per second; return an int unchanged."""
     return int(time.total_seconds() * per_second) if isinstance(time, timedelta) else time

@@ -74,7 +74,7 @@ class Hashes(Generic[Text]):
 
     @Method
     def hget(self, name: Word, key: Word) -> Operation[Text | None]:
-        """Return the value of field `key` in hash `name`, or None."""
+        """Return the value of field `key` in hash `name`, or None if the field does not exist."""
         return ask(as_it_is, b"HGET", name, key)
 
     @Method
@@ -129,7 +129,7 @@ class Hashes(Generic[Text]):
 
     @Method
     def hrandfield(self, key: Word, count: int | None = None, withvalues: bool = False) -> Operation[Any]:
-        """Return a random field, or a list of `count`. With `withvalues`, each is followed by its value."""
+        """Return a random field, or a list of `count` fields. `withvalues` puts its value after each."""
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"HRANDFIELD", key, *wanted, *options(WITHVALUES=withvalues))
 
@@ -172,8 +172,8 @@ class Hashes(Generic[Text]):
     ) -> Operation[list[int]]:
         """Set a time to live in seconds on `fields`.
 
-        Returns a code for each field: 1 if it was set, 0 if the condition was not met, 2 if the field was
-        deleted at once, and -2 if it does not exist.
+        Returns a code for each field: 1 if its expiry was set, 0 if the condition (such as `nx`) was not met,
+        2 if the field was deleted at once, and -2 if the field does not exist.
         """
         return _expire(b"HEXPIRE", name, duration(seconds), fields, NX=nx, XX=xx, GT=gt, LT=lt)
 
@@ -193,7 +193,7 @@ class Hashes(Generic[Text]):
 
     @Method
     def hpersist(self, name: Word, *fields: Word) -> Operation[list[int]]:
-        """Remove the expiry of `fields`. For each, return 1, -1 if it had none, or -2 if it is missing."""
+        """Remove the expiry of `fields`. Return per field 1 (removed), -1 (no expiry) or -2 (no field)."""
         return _left(b"HPERSIST", name, fields)
 
     @Method

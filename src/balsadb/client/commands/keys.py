@@ -25,12 +25,11 @@ class Keys(Generic[Text]):
         """Iterate over all keys, or those matching a pattern such as `user:*`, in pages of about `count`.
 
         Keys that exist throughout the scan are always yielded; others may or may not be, and a key may appear
-        twice. With `at`, a `revision`, only keys unchanged since then are yielded, and `watch(since=at)`
-        reports all others. If those changes are no longer retained, a `CommandError` with the code COMPACTED
-        is raised.
+        twice.
 
-        With `at`, a `revision`, only keys are given that have not changed since; `watch(since=at)` has all
-        others. When it would not have them, a `CommandError` with the code COMPACTED is raised.
+        `at` takes a revision from `revision()`. Then only keys unchanged since that revision are yielded, and
+        `watch(since=at)` reports all others. If those changes are no longer retained, a `CommandError` with
+        the code COMPACTED is raised.
         """
         if at is not None:
             return ScanAt(match, count, at)
@@ -46,7 +45,7 @@ class Keys(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[bool]:
-        """Set a time to live of `time` seconds on key `name`. Return whether it was set."""
+        """Set a time to live of `time` seconds on key `name`. Return whether the expiry was set."""
         return ask(flag, b"EXPIRE", name, duration(time), *options(NX=nx, XX=xx, GT=gt, LT=lt))
 
     @Method
@@ -59,7 +58,7 @@ class Keys(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[bool]:
-        """Set a time to live of `time` milliseconds on key `name`. Return whether it was set."""
+        """Set a time to live of `time` milliseconds on key `name`. Return whether the expiry was set."""
         return ask(flag, b"PEXPIRE", name, duration(time, 1000), *options(NX=nx, XX=xx, GT=gt, LT=lt))
 
     @Method

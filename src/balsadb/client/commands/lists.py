@@ -46,12 +46,12 @@ class Lists(Generic[Text]):
 
     @Method
     def lpop(self, name: Word, count: int | None = None) -> Operation[Any]:
-        """Remove and return the first element, or a list of up to `count`. None if the list is empty."""
+        """Remove and return the first element, or a list of up to `count`. Return None for an empty list."""
         return ask(as_it_is, b"LPOP", name, *([] if count is None else [count]))
 
     @Method
     def rpop(self, name: Word, count: int | None = None) -> Operation[Any]:
-        """Remove and return the last element, or a list of up to `count`. None if the list is empty."""
+        """Remove and return the last element, or a list of up to `count`. Return None for an empty list."""
         return ask(as_it_is, b"RPOP", name, *([] if count is None else [count]))
 
     @Method
@@ -112,7 +112,7 @@ class Lists(Generic[Text]):
 
     @Method
     def lindex(self, name: Word, index: int) -> Operation[Text | None]:
-        """Return the element at `index`, or None. Negative indexes count from the end."""
+        """Return the element at `index`, or None if out of range. Negative indexes count from the end."""
         return ask(as_it_is, b"LINDEX", name, index)
 
     @Method
@@ -140,7 +140,10 @@ class Lists(Generic[Text]):
 
     @Method
     def linsert(self, name: Word, where: str, refvalue: Value, value: Value) -> Operation[int]:
-        """Insert `value` `BEFORE` or `AFTER` `refvalue`. Return the new length, or -1 if it is not found."""
+        """Insert `value` `BEFORE` or `AFTER` the element `refvalue`, and return the new length.
+
+        Returns -1 if the list does not contain `refvalue`.
+        """
         return ask(as_it_is, b"LINSERT", name, where, refvalue, value)
 
     @Method
@@ -152,5 +155,5 @@ class Lists(Generic[Text]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> Operation[Any]:
-        """Return the index of `value`, or None. With `count`, return a list of indexes."""
+        """Return the index of `value`, or None if it is absent. With `count`, return a list of indexes."""
         return ask(as_it_is, b"LPOS", name, value, *options(RANK=rank, COUNT=count, MAXLEN=maxlen))

@@ -85,9 +85,10 @@ class SortedSets(Generic[Text]):
         gt: bool = False,
         lt: bool = False,
     ) -> Operation[Any]:
-        """Add or update members from `{member: score}`. Return the number added, or with `ch` changed.
+        """Add or update members from `{member: score}`, and return the number added.
 
-        With `incr`, add to the score of a single member and return the new score.
+        With `ch`, the number also includes members whose score changed. With `incr`, add to the score of a
+        single member and return the new score.
         """
         if not mapping:
             raise UsageError("zadd: there is nothing to add")
@@ -107,7 +108,7 @@ class SortedSets(Generic[Text]):
 
     @Method
     def zscore(self, name: Word, value: Value) -> Operation[float | None]:
-        """Return the score of a member, or None."""
+        """Return the score of a member, or None if it is not in the set."""
         return ask(number, b"ZSCORE", name, value)
 
     @Method
@@ -134,7 +135,10 @@ class SortedSets(Generic[Text]):
     def zrank(
         self, name: Word, value: Value, withscore: bool = False, score_cast_func: Cast = float
     ) -> Operation[Any]:
-        """Return the 0-based rank of `value` by ascending score, or None. `withscore` adds the score."""
+        """Return the 0-based rank of `value` by ascending score, or None if it is not a member.
+
+        With `withscore`, the result also includes the score.
+        """
         read = _ranked(withscore, score_cast_func)
         return ask(read, b"ZRANK", name, value, *options(WITHSCORE=withscore))
 
@@ -160,7 +164,7 @@ class SortedSets(Generic[Text]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Operation[list[Any]]:
-        """Return the members from `start` to `end`: by rank, or with `byscore` or `bylex`.
+        """Return the members from `start` to `end`: by rank, unless `byscore` or `bylex` is set.
 
         With `withscores`, the result is a list of `(member, score)` pairs.
         """
@@ -302,7 +306,7 @@ class SortedSets(Generic[Text]):
 
     @Method
     def zrandmember(self, key: Word, count: int | None = None, withscores: bool = False) -> Operation[Any]:
-        """Return a random member, or a list of `count`. With `withscores`, each is followed by its score."""
+        """Return a random member, or a list of `count` members. `withscores` puts its score after each."""
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"ZRANDMEMBER", key, *wanted, *options(WITHSCORES=withscores))
 

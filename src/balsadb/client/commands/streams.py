@@ -175,7 +175,7 @@ class Streams(Generic[Text]):
 
     @Method
     def xpending(self, name: Word, groupname: Word) -> Operation[dict[str, Any]]:
-        """Summarize a group's pending entries: their number, lowest and highest id, and consumers."""
+        """Summarize a group's pending entries: their count, lowest and highest id, and count per consumer."""
         return ask(_pending, b"XPENDING", name, groupname)
 
     @Method

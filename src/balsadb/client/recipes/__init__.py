@@ -1,7 +1,7 @@
 """Distributed coordination recipes: locks, semaphores, elections, job queues, rate limits and barriers.
 
-Each is written once for both frontends, as a generator (`steps.py`). Atomic steps are Lua scripts, and expiry
-uses log time, which is the same for all clients. All keys start with `balsadb:`.
+Each is written once for `Clerk` and `BlockingClerk`, as a generator (`steps.py`). Atomic steps are Lua
+scripts, and expiry uses log time, which is the same for all clients. All keys start with `balsadb:`.
 """
 
 from __future__ import annotations
@@ -67,10 +67,10 @@ class Recipes(Generic[Text]):
         ttl: float | timedelta = 10.0,
         on_lost: Callable[[], object] | None = None,
     ) -> Election[AnyClerk]:
-        """Return a leader election. Acquiring it makes this client the leader until it releases it.
+        """Return a leader election. A client becomes the leader with `acquire`, and resigns with `release`.
 
-        Others see the leader's name as `candidate`, by default `host:pid`. `on_lost` is called if leadership
-        is lost before the release.
+        `candidate` is the name that other clients see for this one, by default `host:pid`. `on_lost` is
+        called if this client loses leadership before it resigns.
         """
         from balsadb.client.recipes.election import Election
 
@@ -101,7 +101,7 @@ class Recipes(Generic[Text]):
         return RateLimit(self, name, limit, per)
 
     def barrier(self: AnyClerk, name: Word, parties: int, ttl: float | timedelta = 10.0) -> Barrier[AnyClerk]:
-        """Return a barrier for `parties` clients. One that dies stops counting after `ttl` seconds."""
+        """Return a barrier for `parties` clients. A waiter that dies stops counting after `ttl` seconds."""
         from balsadb.client.recipes.barrier import Barrier
 
         return Barrier(self, name, parties, ttl)

@@ -74,6 +74,8 @@ class Barrier(Recipe[AnyClerk]):
             if number >= 0:
                 return number
             left = end - time.monotonic()
-            if left <= 0 and (yield leave):  # if it was no longer listed, the barrier may have opened
+            # If this client was no longer listed as waiting, the barrier may have just opened, so check
+            # again.
+            if left <= 0 and (yield leave):
                 raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
             yield from listen(self._keys[2], max(0.001, min(left, self._ttl_ms / 3000)))

@@ -3,9 +3,9 @@
 A client holds a slot under a *lease*, which is measured in log time and renewed while the slot is held. Two
 scripts make all decisions; client clocks only determine when to ask again.
 
-A released slot is reserved for one second for the client that has waited longest on its server, which is
-woken by a message. Otherwise a client that reacquires in a loop would starve the waiters. A dead holder sends
-no message, so waiters also retry when the first lease expires.
+When a slot is released, a message wakes the client that has waited longest on its server, and the slot is
+reserved for that client for one second. Otherwise a client that reacquires in a loop would starve the
+waiters. A dead holder sends no message, so waiters also retry when the first lease expires.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ return was_held
 
 
 class Hold:
-    """One acquired slot."""
+    """One acquisition of a lock, semaphore or election: a slot and its lease."""
 
     __slots__ = ("__weakref__", "caller", "ends_at", "id", "process", "stop", "token")
 
@@ -89,7 +89,7 @@ class Hold:
         self.id = id
         self.token = 0
         self.ends_at = ends_at
-        """When the lease expires by the local clock, never later than on the servers; 0 once it is lost."""
+        """When the lease expires by the local clock, never later than on the servers; 0 for a lost lease."""
         self.caller = caller
         """The task or thread that acquired the slot."""
         self.process = os.getpid()
@@ -106,7 +106,7 @@ class LeasedSlots(Managed[AnyClerk]):
     """A fixed number of leased slots under one name. Threads or tasks may share an instance."""
 
     _kind = ""
-    """Names the recipe, in keys and errors."""
+    """The recipe's name, such as `lock`, as used in keys and error messages."""
 
     def __init__(
         self,
@@ -165,7 +165,7 @@ class LeasedSlots(Managed[AnyClerk]):
 
     @InSteps
     def release(self) -> Steps[None]:
-        """Release the lease. Raises `LeaseLost` if it had already expired."""
+        """Release the lease. Raises `LeaseLost` if the lease had already expired."""
         return self._give_back()
 
     def _give_back(self) -> Steps[None]:
@@ -220,7 +220,7 @@ class LeasedSlots(Managed[AnyClerk]):
         return self._take(None)
 
     def _leave(self, error: BaseException | None) -> Steps[None]:
-        """Release at the end of a `with` block, unless this is a child process forked inside it."""
+        """Release the slot at the end of a `with` block, except in a process forked inside that block."""
         if self._find() is None and self._holds:
             return
         try:
@@ -233,12 +233,12 @@ class LeasedSlots(Managed[AnyClerk]):
         return os.urandom(16).hex()
 
     def _extension(self, id: str, ttl_ms: int | None = None) -> Operation[bool]:
-        """Return the operation that extends a lease but never shortens it. Its result is False if lost."""
+        """Return an operation that extends a lease (never shortens it), and returns False if it expired."""
         words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, b"GT", b"FIELDS", 1, id
         return ask(lambda reply: reply[0] >= 0, b"HPEXPIRE", *words)
 
     def _find(self) -> Hold | None:
-        """Return the hold of this task or thread, or else any hold of this process."""
+        """Return the `Hold` that this task or thread acquired, or else the latest one of this process."""
         here = [hold for hold in self._holds if hold.process == os.getpid()]
         own = [hold for hold in here if hold.caller == self._clerk._caller()]
         found = own or here

@@ -36,7 +36,7 @@ class Admission(NamedTuple):
     remaining: int
     """How many more hits the limit allows right now."""
     retry_after: float
-    """Seconds until the hit would be admitted, unless another client comes first; 0 if it was."""
+    """Seconds until a rejected hit would be admitted, barring other hits; 0 if this hit was admitted."""
 
     def __bool__(self) -> bool:
         return self.admitted

@@ -15,10 +15,10 @@ PAUSE_MIN: Final = 0.05
 
 
 class Leased(Protocol):
-    """Something that is held under a lease: a slot or a job."""
+    """Something that is held under a lease: a lock, semaphore or election slot, or a job from a queue."""
 
     ends_at: float
-    """When the lease expires by the local clock, never later than on the servers; 0 once it is lost."""
+    """When the lease expires by the local clock, never later than on the servers; 0 for a lost lease."""
 
 
 def renew(
@@ -27,7 +27,7 @@ def renew(
     ttl: float,
     on_lost: Callable[[], object] | None = None,
 ) -> Steps[None]:
-    """Renew a lease until it is lost, or until the weak reference `found` is dead."""
+    """Renew a lease until it is lost, or until its holder (the weak reference `found`) is collected."""
     pause = ttl / 3
     while True:
         yield pause
@@ -40,7 +40,7 @@ def renew(
                 break
             hold.ends_at = max(hold.ends_at, asked_at + ttl)
         except ClientError:
-            pass  # the cluster may recover before the lease expires
+            pass  # keep trying: the cluster may recover before the lease expires
         left = max(0.0, hold.ends_at - time.monotonic())
         pause = min(left, max(left / 3, PAUSE_MIN))
         del hold

@@ -1,4 +1,4 @@
-"""Lets a recipe be written once for both frontends, as a generator of steps.
+"""Lets a recipe be written once for `Clerk` and `BlockingClerk`, as a generator of steps.
 
     class Lock(Recipe[AnyClerk]):
         @InSteps
@@ -36,11 +36,11 @@ Async = TypeVar("Async", bound="Managed[Clerk[Any]]")
 Blocking = TypeVar("Blocking", bound="Managed[BlockingClerk[Any]]")
 
 Steps: TypeAlias = Generator[Operation[Any] | float, Any, T]
-"""A generator that yields operations or sleeps, and returns the method's result T."""
+"""A recipe's generator: it yields operations to run or seconds to sleep, and returns the result T."""
 
 
 class Recipe(Generic[AnyClerk]):
-    """Base of the recipes, which work with either frontend."""
+    """Base of the recipes (locks, queues, ...), which work with both `Clerk` and `BlockingClerk`."""
 
     def __init__(self, clerk: AnyClerk) -> None:
         self._clerk: Any = clerk
@@ -76,7 +76,7 @@ class InSteps(Generic[P, T]):
 
 
 class Managed(Recipe[AnyClerk]):
-    """A recipe for `with` and `async with`."""
+    """A recipe that is a context manager, for `with` or `async with`."""
 
     def _enter(self) -> Steps[object]:
         """Return the steps to run before the block."""
@@ -121,7 +121,7 @@ def run(script: str, keys: list[bytes], *arguments: Value) -> Operation[Any]:
 
 
 def only(operation: Operation[T]) -> Steps[T]:
-    """Wrap a single operation as steps."""
+    """Return a generator that runs one operation and returns its result."""
     result: T = yield operation
     return result
 
@@ -147,7 +147,7 @@ def message(messages: bytes, seconds: float) -> Operation[Any]:
 
 
 def listen(messages: bytes, seconds: float) -> Steps[None]:
-    """Wait for a wake-up message. If interrupted, push a new one, since this may have consumed one."""
+    """Wait for a wake-up message. If interrupted, push a new one in case the aborted pop took one."""
     yield from interruptible(only(message(messages, seconds)), run(_PASS_ON, [messages]))
 
 
@@ -159,7 +159,7 @@ YEARS: Final = 1e9
 
 
 def key(kind: str, name: Word) -> bytes:
-    """Return the key under which a recipe stores its `kind` of data for `name`."""
+    """Return the database key `balsadb:KIND:NAME`, under which a recipe stores its data."""
     return b"balsadb:%b:%b" % (kind.encode(), to_bytes(name))
 
 

@@ -32,8 +32,8 @@ from balsadb.client.recipes.steps import (
 )
 from balsadb.errors import LeaseLost, UsageError
 
-# A queue has four keys: a sorted set of job ids by the time at which they become visible, a hash of payloads
-# and attempt counts, a list of wake-up messages, and a flag that says that consumers are waiting.
+# A queue has four keys: a sorted set of job ids, scored by when each job can next be delivered; a hash of job
+# values and attempt counts; a list of wake-up messages; and a flag that is set while consumers wait.
 _ADD: Final = (
     NOW
     + """

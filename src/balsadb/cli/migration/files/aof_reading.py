@@ -12,7 +12,7 @@ _LINE_BYTES_MAX: Final = 1_024
 
 
 class UnfinishedError(Exception):
-    """The file is truncated inside a command or transaction. Redis loads everything before it."""
+    """The AOF ends inside a command or transaction. Redis would load everything before that point."""
 
     def __init__(self, offset: int) -> None:
         self.offset = offset
@@ -20,7 +20,7 @@ class UnfinishedError(Exception):
 
 
 def is_aof(source: Input) -> bool:
-    """Return whether the input continues with a command or a timestamp annotation."""
+    """Return whether the next bytes of the input start an AOF command or a timestamp annotation."""
     return source.peek(1) == b"*" or b"#TS:".startswith(source.peek(4) or b" ")
 
 

@@ -20,15 +20,15 @@ class Encoded(NamedTuple):
     """A value in RDB encoding."""
 
     body: bytes
-    """The type and the value."""
+    """The RDB type byte, followed by the encoded value."""
     version: int
     """The oldest RDB version that supports this encoding."""
     loss: str = ""
-    """What the encoding loses, as a message; empty if nothing."""
+    """A message that says what this encoding can't preserve; empty if it is lossless."""
 
 
 class Destination(NamedTuple):
-    """The server that will load an export. The default suits Redis 7.0+, and older ones if possible."""
+    """The server that will load an export. The default suits Redis 7.0+, and older versions if possible."""
 
     name: str = ""
     version: int = dumping.VERSION
@@ -54,7 +54,8 @@ class Destination(NamedTuple):
                 content, loss = Fields(content.values, {}), f"its fields will not expire in {self.name}"
         elif isinstance(content, Entries):
             if content.groups or content.deleted != FIRST or content.added != len(content.entries):
-                version = min(self.version, dumping.VERSION)  # for its counters, which Redis 6 does not have
+                # RDB formats before Redis 7.0 lack counters such as `entries-added`.
+                version = min(self.version, dumping.VERSION)
             words = (word for _, fields in content.entries for word in fields)
             if not self.name and any(map(has_disputed_size, words)):
                 problem = "of a length that versions of Redis store differently"

@@ -99,7 +99,8 @@ class _Export:
     def _add_database(self, database: int, advance: Callable[[int], object]) -> None:
         for keys in self._scan(database):
             sizes = self._cluster.run(database, [("MEMORY", "USAGE", key) for key in keys])
-            # Without permission for MEMORY USAGE, only the server's limit bounds the reply size.
+            # If the user has no ACL permission for MEMORY USAGE, sizes count as 0, so batches are limited
+            # only by their number of keys.
             sized = [
                 (key, size if isinstance(size, int) else 0) for key, size in zip(keys, sizes, strict=True)
             ]
@@ -110,7 +111,10 @@ class _Export:
             advance(len(keys))
 
     def _scan(self, database: int) -> Iterator[list[bytes]]:
-        """Yield each key once. SCAN is ordered, and after a failover it may repeat keys but skips none."""
+        """Yield each key once, in batches.
+
+        BalsaDB's SCAN returns keys in order. After a failover it may repeat some, which are dropped here.
+        """
         cursor: Any = 0
         last: bytes | None = None
         while True:
@@ -132,7 +136,7 @@ class _Export:
         if isinstance(payload, bytes) and payload[0] in dumping.PLAIN_TYPES:
             encoded = Encoded(unseal(payload), dumping.OLDEST_VERSION)
         else:
-            # DUMP refuses what is too large for one reply.
+            # If DUMP failed because the value is too large for one reply, read the value in slices.
             content = load_whole(payload) if isinstance(payload, bytes) else self._read_slices(database, key)
             if content is None:
                 return

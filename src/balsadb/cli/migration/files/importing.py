@@ -110,7 +110,7 @@ class _Import:
     # ----------------------------------------------------------------- reading
 
     def _read(self, parts: Parts, stack: ExitStack, progress: Progress) -> _Data:
-        """Check an RDB file, or replay an append-only file."""
+        """Validate an RDB file, or replay an AOF in a scratch keyspace, and return the data to import."""
         first = parts.files[0]
         task = progress.add_task("bytes read", total=sum(part.size for part in parts.files))
         advance = partial(progress.advance, task)
@@ -190,9 +190,9 @@ class _Import:
 
 
 def _skew_ms(target: Target) -> int:
-    """Return how far the cluster's clock is ahead of the local one; expiry follows the cluster's."""
+    """Return how far the cluster's clock, by which keys expire, is ahead of the local clock."""
     [reply] = target.run(0, [["TIME"]])
-    if isinstance(reply, CommandError):  # no permission for TIME
+    if isinstance(reply, CommandError):  # the user has no ACL permission for TIME
         return 0
     return int(reply[0]) * 1000 + int(reply[1]) // 1000 - time.time_ns() // 1_000_000
 
@@ -209,6 +209,6 @@ def _has_expired(one: Stored | Unsupported, now_ms: int) -> bool:
     try:
         content = load_whole(one.payload)
     except BadPayloadError:
-        return False  # the write will report the error
+        return False  # writing this key to the target will report the corrupt payload
     assert isinstance(content, Fields)
     return len(content.deadlines) == len(content.values) and max(content.deadlines.values()) < now_ms

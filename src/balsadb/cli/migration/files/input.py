@@ -1,4 +1,4 @@
-"""A streaming file reader with bounded memory that decompresses gzip and zstd."""
+"""Reads a file as a stream in bounded memory, decompressing gzip and zstd."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ CHUNK_BYTES: Final = 256 * 1024
 _GZIP: Final = b"\x1f\x8b"
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _ZSTD_SKIPPED: Final = b"\x2a\x4d\x18"
-"""Bytes 1 to 3 of the magic number of a skippable frame, which pzstd writes first."""
+"""Bytes 1 to 3 of the magic number of a zstd skippable frame. Files written by pzstd start with one."""
 _ZSTD_WINDOW: Final[dict[int, int]] = {zstd.DecompressionParameter.window_log_max: 31}
 """Allows the largest window that `zstd --long` uses."""
 _STRING_BYTES_MAX: Final = 512 * 1024 * 1024
-"""Redis' own limit. Keeps a corrupt length from loading the rest of a large file into memory."""
+"""Redis' maximum string size. A longer length is taken as corruption instead of being read into memory."""
 
 
 class TruncatedError(BadPayloadError):
@@ -41,7 +41,7 @@ class Input(Reader):
     """
 
     def __init__(self, name: str, file: IO[bytes], advance: Callable[[int], object] = int) -> None:
-        """Read from the start of `file`. `advance` is called with each increment of raw bytes read."""
+        """Read `file` from its start. `advance` is told how many more bytes of the file each read took."""
         super().__init__(b"", UNLIMITED, UNLIMITED)
         self.name = name
         self._file = file

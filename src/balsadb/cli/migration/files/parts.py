@@ -78,7 +78,7 @@ def _opened(path: Path) -> Iterator[Part]:
 
 @contextmanager
 def _spooled(name: str, pipe: IO[bytes]) -> Iterator[Part]:
-    """Spool a pipe to a temporary file, so that it can be validated before anything is written."""
+    """Copy a pipe to a temporary file, so that its data can be validated before any key is imported."""
     with ExitStack() as stack:
         try:
             file = stack.enter_context(tempfile.TemporaryFile(buffering=0))
@@ -122,7 +122,7 @@ def _find_manifest(path: Path) -> Path | None:
 def _manifests(directory: Path) -> list[Path]:
     try:
         return sorted(path for path in directory.iterdir() if _MANIFEST.fullmatch(path.name))
-    except PermissionError:  # a file in it may be readable all the same
+    except PermissionError:  # the directory can't be listed, but the named file may still be readable
         return []
 
 

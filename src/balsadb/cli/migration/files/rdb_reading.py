@@ -23,7 +23,7 @@ END, DATABASE, MILLISECONDS, FUNCTION = 0xFF, 0xFE, 0xFC, 0xF5
 _SECONDS, _SIZES, _AUX, _FREQUENCY, _IDLE, _MODULE_AUX = 0xFD, 0xFB, 0xFA, 0xF9, 0xF8, 0xF7
 _EARLY_FUNCTION, _SLOT, _SLOT_IMPORT = 0xF6, 0xF4, 0xF3
 _LAST_USE: Final = 107
-"""Redis Enterprise writes it before the keys of a database on flash."""
+"""An opcode that Redis Enterprise writes before each key of a database on flash storage."""
 _EARLY_MODULE, _MODULE, _ARRAY = 6, 7, 28
 _HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
 _FIRST_WITH_CHECKSUM: Final = 5
@@ -35,14 +35,19 @@ _LAYOUTS: Final = {
     5: "*sd",
     18: "*ls",
 }
-"""The layout of each type: (s)tring, (l)ength, (d) 8 bytes, (o)ld double; * is a repeat count for the
-rest."""
+"""The layout of a value, by RDB type.
+
+s is a string, l a length, d 8 bytes, and o a double in the old text format. * is a count that says how often
+the rest of the layout repeats.
+"""
 _REDIS_LAYOUTS: Final = {**_LAYOUTS, 22: "*lss", 23: "s", 24: "d*lss", 25: "ds"}
 _VALKEY_LAYOUTS: Final = {**_LAYOUTS, VALKEY_HASH: "*ssd"}
 _STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}
 _RC_HASH_PREFIXES: Final = {22: b"\x18\x01" + bytes(7), 23: b"\x19" + bytes(8)}
-"""Converts the hash types of the Redis 7.4 release candidates to those of 7.4: the new type byte, and a base
-time of 0 for field expiry."""
+"""Replacements for the type byte of hashes written by the Redis 7.4 release candidates.
+
+Each is the type byte of the final 7.4 format, followed by a base time for field expiry.
+"""
 _SHARD: Final = "The file is one shard of a cluster. Import those of the others with --continue."
 
 
@@ -56,13 +61,13 @@ class Unsupported(NamedTuple):
 
 
 def is_rdb(source: Input) -> bool:
-    """Return whether the input continues with an RDB header, possibly a truncated one."""
+    """Return whether the next bytes of the input are an RDB header, possibly a truncated one."""
     head = source.peek(HEADER_BYTES)
     return bool(head) and any(magic.startswith(head[: len(magic)]) for magic in (b"REDIS", b"VALKEY"))
 
 
 class RdbFile:
-    """A single-use reader: `check` or `read` fills in the attributes. Raises DataError and UsageError."""
+    """A single-use RDB reader: `check` or `read` sets the attributes. Raises DataError and UsageError."""
 
     def __init__(self, source: Input) -> None:
         self.counts: dict[int, int] = {}
@@ -74,9 +79,9 @@ class RdbFile:
         self.missing: dict[str, str] = {}
         """Functions that can't be imported, with the reason."""
         self.is_preamble = False
-        """True if the aux fields mark it as the RDB preamble of an AOF."""
+        """True if the file's aux fields say that it is the RDB preamble of an AOF."""
         self.is_base = False
-        """True if the aux fields mark it as the base file of a multi-part AOF."""
+        """True if the file's aux fields say that it is the base file of a multi-part AOF."""
         self._source = source
         self._version = _read_header(source)
         self._layouts = _VALKEY_LAYOUTS if self._version == VALKEY_VERSION else _REDIS_LAYOUTS
@@ -110,7 +115,7 @@ class RdbFile:
                         self._skip_value(code)
                     date_ms = 0
             expected = source.checksum
-            # With `rdbchecksum no` a server writes 0.
+            # A server with `rdbchecksum no` writes 0 as the checksum.
             if self._version >= _FIRST_WITH_CHECKSUM and source.number(8) not in (0, expected):
                 raise BadPayloadError("its checksum is wrong")
         except BadPayloadError as error:
@@ -235,7 +240,7 @@ def _skip_stream(source: Input, version: int) -> None:
     _skip(source, "*ss")
     _skip(source, "lll" if version == 1 else "llllllll")
     for _ in range(source.length()):
-        _skip(source, "sll*dddl" if version == 1 else "slll*dddl")  # a group and its pending entries
+        _skip(source, "sll*dddl" if version == 1 else "slll*dddl")  # a consumer group and its pending entries
         for _ in range(source.length()):
             _skip(source, "sd*dd" if version < 3 else "sdd*dd")  # a consumer
         if version > 4:
@@ -246,7 +251,8 @@ def _skip_stream(source: Input, version: int) -> None:
 
 def _skip_array(source: Input) -> None:
     count = source.length()
-    _skip(source, "*l")  # the optional ARINSERT cursor
+    _skip(source, "*l")  # the array's insert position for ARINSERT, if it has one
     for _ in range(count):
-        source.length()  # the index
-        _skip(source, "d" if source.length() in (1, 2) else "s")  # an integer or a double, or a string
+        source.length()  # the element's index in the array
+        # The element: 8 bytes for an integer or a double, otherwise a string.
+        _skip(source, "d" if source.length() in (1, 2) else "s")

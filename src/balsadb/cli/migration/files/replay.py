@@ -34,17 +34,17 @@ _VALUE_AGNOSTIC: Final = frozenset(
     b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "
     b"EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST".split()
 )
-"""Commands that never inspect the values of their keys, and so work on markers."""
+"""Commands that never read the values of their keys, and so can run on keys that hold a failure marker."""
 _ON_ONE_KEY: Final = frozenset(
     b"ARDEL ARDELRANGE ARINSERT ARMSET ARRING ARSEEK ARSET VADD VREM VSETATTR".split()
 )
-"""Commands on unsupported types that are known to change only their first key."""
+"""Redis commands for arrays and vector sets, which BalsaDB lacks. Each changes only its first key."""
 _SCRIPTS: Final = (b"EVAL", b"EVALSHA", b"FCALL")
 _NAME_BYTES_SHOWN: Final = 40
 
 
 class Replay:
-    """Replays commands. Errors that can't be attributed to a key go to `failures`."""
+    """Replays AOF commands in a scratch keyspace. Errors not tied to one key are added to `failures`."""
 
     def __init__(self, scratch: Scratch, failures: Failures) -> None:
         self._scratch = scratch
@@ -54,7 +54,7 @@ class Replay:
         self._database = 0
         self._scripts: dict[bytes, bytes] = {}
         self._secret = os.urandom(16)
-        """A marker is stored as a stream; this random field distinguishes it from real streams."""
+        """A random field name that tells failure markers, which are stored as streams, from real streams."""
         self._has_markers = False
         self._reported: set[str] = set()
 
@@ -146,7 +146,7 @@ class Replay:
             scratch.run(argv)
 
     def _cache_script(self, script: bytes) -> None:
-        """Cache a script for EVALSHA; the keyspace's script cache is smaller than Redis'."""
+        """Keep a script for later EVALSHA commands; the scratch keyspace caches fewer scripts than Redis."""
         self._scripts[sha1(script, usedforsecurity=False).hexdigest().encode()] = script
 
     def _restore(self, key: bytes, payload: bytes, date_ms: int) -> None:
@@ -181,7 +181,10 @@ class Replay:
     # ------------------------------------------------------------------ markers
 
     def _fail(self, argv: list[bytes], reason: str) -> None:
-        """Mark the keys that a failed command writes, and report it if other keys may be affected."""
+        """Put a failure marker in each key that a failed command writes.
+
+        If the command may have changed other keys too, report it in `failures`.
+        """
         keys = _keys(argv, without=b"RO")
         for key in keys:
             self._mark(key, reason, 0)
@@ -200,7 +203,7 @@ class Replay:
         self._has_markers = True
 
     def _inherited_reason(self, argv: list[bytes]) -> str:
-        """Return the reason of a marker that the command would read, or "" if there is none."""
+        """Return the reason stored in a failure marker that the command would read; "" if it reads none."""
         if not self._has_markers or argv[0] in _VALUE_AGNOSTIC:
             return ""
         space = self._scratch.space
@@ -217,7 +220,7 @@ class Replay:
 
 
 def _keys(argv: list[bytes], without: bytes) -> list[bytes]:
-    """Return a command's keys, except those with the key spec flag `without` (RO or OW)."""
+    """Return a command's keys, except those whose key spec has the flag given in `without` (RO or OW)."""
     command = lookup(argv[0])
     if command is None:
         return argv[2:3] if argv[0] == b"MSETEX" else argv[1:2]

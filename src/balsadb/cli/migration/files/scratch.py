@@ -1,8 +1,8 @@
 """A keyspace in a temporary directory, in which nothing expires.
 
-Redis expires nothing while it loads an AOF, because a later command may extend a TTL that has long passed. So
-log time is fixed at 1 here, and absolute expiry times are offset by `AHEAD_MS`. Relative expiry times are
-then recognizable by being small, and count from the time of the import, as they would in Redis.
+Redis expires nothing while it loads an AOF, because a later command may extend a TTL that has long passed. To
+do the same, log time is fixed at 1 ms here, and `AHEAD_MS` is added to absolute expiry times. A small expiry
+time therefore came from a relative TTL; it counts from the time of the import, as it would in Redis.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from balsadb.kv.types.streams import Stream
 from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45
-"""About 1,100 years: half the maximum expiry time of a hash field."""
+"""The offset added to absolute expiry times: about 1,100 years, half the maximum for a hash field."""
 CHECKPOINT_KEYS: Final = 8_192
 CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 4 * 1024 * 1024
@@ -48,12 +48,12 @@ CACHE_BYTES: Final = 4 * 1024 * 1024
 _PREFIX: Final = "balsadb-import-"
 _SLICE_KEYS: Final = 256
 _NO_BUDGET: Final = -(2**60)
-"""The initial `spent` of each command. It disables the per-entry work budget, which only nodes need."""
+"""A start value for `Keyspace.spent` so low that no command reaches the work limit of a log entry."""
 
 
 @contextmanager
 def open_scratch(now_ms: int) -> Iterator[Scratch]:
-    """Create a scratch keyspace, and delete it on exit. Also deletes those left by killed imports."""
+    """Yield a temporary keyspace, and delete it on exit. Also delete any that killed imports left behind."""
     _remove_abandoned()
     with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory, _locked(Path(directory)):
         with _storage_errors(directory):
@@ -61,7 +61,7 @@ def open_scratch(now_ms: int) -> Iterator[Scratch]:
         try:
             yield Scratch(state, now_ms)
         finally:
-            with suppress(Exception):  # RocksDB repeats an error that was reported
+            with suppress(Exception):  # `close` may raise an earlier RocksDB error again
                 state.close()
 
 
@@ -76,7 +76,8 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _remove_abandoned() -> None:
-    # `state` is created under the lock, so this never matches a directory that is not locked yet.
+    # An import locks its directory before it creates `state` there, so an unlocked directory with `state` is
+    # abandoned.
     for state in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*/state"):
         with suppress(OSError), _locked(state.parent):
             if state.parent.stat().st_uid == os.geteuid():
@@ -96,7 +97,7 @@ def _storage_errors(directory: str) -> Iterator[None]:
 
 
 class Scratch:
-    """The scratch keyspace. Its methods work on the database selected in `space`."""
+    """A temporary keyspace for replaying an AOF. Its methods work on the database selected in `space`."""
 
     def __init__(self, state: StateStore, now_ms: int) -> None:
         self._state = state
@@ -121,7 +122,7 @@ class Scratch:
             pass
 
     def use_real_time(self) -> None:
-        """Use the real time until the next `step`. For stream commands, which store timestamps."""
+        """Use the import's real time until the next `step`, for stream commands, which store timestamps."""
         self.space.pass_time(self._now_ms + AHEAD_MS, False)
 
     def _write_checkpoint(self) -> None:
@@ -144,7 +145,7 @@ class Scratch:
         return reply
 
     def put(self, key: bytes, content: Content, date_ms: int) -> None:
-        """Set a key with an absolute expiry time, or 0 for none. Raises CommandFailed."""
+        """Set a key, with the expiry time `date_ms` in Unix ms (0: no expiry). Raises CommandFailed."""
         store(self.space, key, content, min(date_ms + AHEAD_MS, INTEGER_MAX) if date_ms else 0)
 
     def items(self) -> Iterator[tuple[bytes, Content, int]]:
@@ -164,7 +165,7 @@ class Scratch:
         return max(1, deadline - AHEAD_MS) if deadline > AHEAD_MS * 0.99 else self._now_ms + deadline
 
     def _content(self, value: Value) -> Content:
-        """Decode a value directly, because DUMP has size limits."""
+        """Convert a stored value to `Content` without going through DUMP, which has size limits."""
         if isinstance(value, bytes):
             return value
         assert isinstance(value, Collection)
@@ -184,5 +185,5 @@ class Scratch:
 
 
 def all_items(tree: Tree) -> list[tuple[Any, Any]]:
-    """Return a tree's (key, value) pairs; None where the tree stores no keys or no values."""
+    """Return a tree's (key, value) pairs. In a tree with only keys or only values, the other is None."""
     return [item for keys, values in tree.chunks(0, len(tree)) for item in zip_longest(keys, values)]

@@ -1,4 +1,4 @@
-"""Translates AOF commands that BalsaDB lacks, or runs differently from a Redis that loads the file.
+"""Translates AOF commands that BalsaDB lacks, or that Redis runs differently while it loads an AOF.
 
 Redis logs a command only if it changed something, so conditions such as NX and IFEQ are known to have held.
 Each function raises CommandFailed, IndexError or ValueError if it can't run its command.
@@ -17,7 +17,7 @@ from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.streams import Group, Stream
 
 _KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
-"""What happens to pending entries when their stream entry is deleted (Redis 8.2+)."""
+"""Policies for a consumer group's pending entries when their stream entry is deleted (Redis 8.2+)."""
 _EXPIRE_COMMANDS: Final = {
     b"EX": b"HEXPIRE",
     b"PX": b"HPEXPIRE",
@@ -27,7 +27,11 @@ _EXPIRE_COMMANDS: Final = {
 
 
 def _options(args: list[bytes], sizes: dict[bytes, int]) -> dict[bytes, list[bytes]]:
-    """Parse options. `sizes` has their argument counts; -n means a count, then that many groups of n."""
+    """Parse a command's options into their arguments, by option name.
+
+    `sizes` gives each option's number of arguments. A negative size -n means that the option takes a count,
+    followed by count * n arguments.
+    """
     found: dict[bytes, list[bytes]] = {}
     at = 0
     while at < len(args):
@@ -91,7 +95,7 @@ def _hsetex(scratch: Scratch, argv: list[bytes]) -> None:
 
 
 def _hpexpireat(scratch: Scratch, argv: list[bytes]) -> None:
-    """Since Redis 8.4 the condition may follow the fields."""
+    """Run HPEXPIREAT with its condition (NX, GT, ...) first; since Redis 8.4 it may follow the fields."""
     options = _options(argv[3:], {b"NX": 0, b"XX": 0, b"GT": 0, b"LT": 0, b"FIELDS": -1})
     fields = options.pop(b"FIELDS", [])
     scratch.run([*argv[:3], *options, *_fields(fields)])
@@ -107,7 +111,7 @@ _TRIM_OPTIONS: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0
 
 
 def _xadd(scratch: Scratch, argv: list[bytes]) -> None:
-    """XADD and XTRIM. Redis logs an approximate threshold as an exact one, and ignores LIMIT on load."""
+    """Run XADD or XTRIM with exact trimming and without LIMIT, as Redis does when it loads an AOF."""
     key, at = argv[1], 2
     policy, threshold = _KEEP, list[bytes]()
     while at < len(argv) and ((name := argv[at].upper()) in _TRIM_OPTIONS or name in _POLICIES):
@@ -149,7 +153,7 @@ def _groups(stream: Stream) -> list[Group]:
 
 
 def _apply_policy(stream: Stream, id: bytes, policy: bytes) -> bool:
-    """Apply a policy to an id's pending entries; return whether the stream entry may be deleted."""
+    """Apply KEEPREF, DELREF or ACKED to the stream entry `id`; return whether the entry may be deleted."""
     if policy == _DELETE:
         for group in _groups(stream):
             group.acknowledge(id)
@@ -159,7 +163,8 @@ def _apply_policy(stream: Stream, id: bytes, policy: bytes) -> bool:
 
 
 def _group_for_write(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
-    scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])  # fails if the group does not exist
+    # XPENDING raises the usual error if the group does not exist.
+    scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])
     stream = streams.own(scratch.space, argv[1])
     group = stream.find_group(argv[2])
     assert group is not None
