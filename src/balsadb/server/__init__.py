@@ -14,6 +14,6 @@
     telemetry/   the event log and counters
     sockets.py   socket options
 
-Each imports only those below it. Everything here is I/O and wiring: the decisions, which must be
+Each part imports only those listed below it. Everything here is I/O and wiring: the decisions, which must be
 deterministic, are made by the replica. docs/architecture/server.md describes how the parts work together.
 """

@@ -1,8 +1,8 @@
 """Server settings and their validation.
 
-Settings come from flags, then from `BALSADB_*` variables, then from a TOML file, in this order; the command
-line merges them and `make_config` turns them into a `ServeConfig` or raises UsageError. The names are the
-same everywhere: flag `--peer-listen`, variable `BALSADB_PEER_LISTEN`, file key `peer-listen`.
+Flags override `BALSADB_*` environment variables, which override a TOML file. The CLI merges the three, and
+`make_config` turns them into a `ServeConfig` or raises UsageError. The names are the same everywhere: flag
+`--peer-listen`, variable `BALSADB_PEER_LISTEN`, file key `peer-listen`.
 
 Constraints between settings are checked here, once, so that other modules can rely on them.
 """
@@ -27,15 +27,16 @@ from balsadb.util.text_file import read_text
 MIB = 1024 * 1024
 
 NODE_ID_MAX = 65_535
-"""Operators choose node ids, so a larger one is most likely a typo."""
+"""Upper bound of `--id`. Operators choose node ids by hand, so a larger one is most likely a typo."""
 CLUSTER_MEMBERS_MAX = 64
 """Maximum number of initial members. Five or seven are sensible; this only catches mistakes."""
 ELECTION_HEARTBEATS_MIN = 3
 """Minimum election timeout, in heartbeats: one lost heartbeat must not depose a leader."""
 SNAPSHOT_LOG_BYTES_MIN = 4 * MIB
-"""A WAL segment is a quarter of this; segments below 1 MiB would fill faster than files can be created."""
+"""Lower bound of `--snapshot-log-bytes`. A WAL segment is a quarter of that setting, and segments below 1 MiB
+would fill faster than files can be created."""
 CACHE_BYTES_MIN = 16 * MIB
-"""With a smaller cache, even a small data set would be read from disk constantly."""
+"""Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
 TIMEOUT_MS_MAX = 3_600_000
 """Upper bound of timeouts: one hour. A larger value was probably meant in another unit."""
 CLIENTS_MAX = 1_000_000
@@ -46,7 +47,7 @@ IDLE_MS_MAX = 7 * 24 * TIMEOUT_MS_MAX
 BACKUPS_MAX = 100_000
 """Upper bound of `--backup-keep`."""
 MASTER_NAMES_MAX = 64
-"""Upper bound of `--master-names`; each name is a separate entry in Sentinel replies."""
+"""Limit on the number of `--master-names`; each name is a separate entry in Sentinel replies."""
 
 AUTO = "auto"
 """Value of `--http-listen` that lets the node choose the address; see `http.default_address`."""
@@ -70,26 +71,30 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     dashboard_commands: str = "yes"
     """Whether the dashboard runs commands: yes, read-only or no."""
     cluster: dict[int, str]
-    """Peer address of every initial member, this node included, by ascending id. The same on every node,
-    and empty on one that joined later."""
+    """Peer address of every initial member, including this node, by ascending id. It must be the same on all
+    initial members, and is empty on a node that joined later."""
     join: str | None = None
     """Client address of a member of the cluster to join; needed only for the first start."""
     dial: dict[int, str] = {}
-    """Peers reached at another address than their advertised one (NAT, proxies)."""
+    """Addresses at which to reach peers instead of their advertised ones, by node id; for NAT and proxies."""
     advertise: str
     """The address of this node that is advertised to clients."""
     election_timeout_ms: int = 500
-    """Silence after which a follower stands for election; randomized up to twice this."""
+    """Time without hearing from a leader after which a follower starts an election. The actual timeout is
+    random, between this and twice this."""
     heartbeat_ms: int = 50
     """Interval between the heartbeats of an idle leader."""
     snapshot_log_bytes: int = 64 * MIB
-    """Log kept before a snapshot replaces it; a segment of the log is a quarter of this."""
+    """Target size of the log on disk. A checkpoint is due after half this many log bytes, and a WAL segment
+    is a quarter of this, up to 64 MiB."""
     cache_bytes: int = 256 * MIB
-    """Total cache memory: the record cache, the existence filter and RocksDB's block cache."""
+    """Total memory for the record cache, the existence filter (which tells whether a key is on disk) and
+    RocksDB's block cache."""
     request_timeout_ms: int = 2500
     """Timeout of a request. The error reply says whether the request may have taken effect."""
     password_file: str | None = None
-    """File with the password of the user `default`; None: clients need none. The same on every node."""
+    """File with the password of the user `default`, which must be the same on every node. With None, clients
+    need no password."""
     tls_cert: str | None = None
     """Certificate file of the client port; if set, the port accepts only TLS."""
     tls_key: str | None = None
@@ -103,17 +108,17 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     peer_tls_key: str | None = None
     """Private key file for `peer_tls_cert`."""
     peer_tls_ca: str | None = None
-    """File of the cluster's own CA. A certificate that it signed authenticates the node named in it."""
+    """File of the cluster's own CA. A certificate signed by this CA authenticates the node that it names."""
     peer_secret_file: str | None = None
     """File with the shared secret by which the servers authenticate each other."""
     insecure: bool = False
-    """Open ports beyond loopback without authentication, and give backups to any client of the HTTP port."""
+    """Allow non-loopback ports without authentication. The HTTP port then serves backups to any caller."""
     max_clients: int = 10_000
     """Maximum number of client connections, capped by the open file limit; further ones are refused."""
     max_clients_per_address: int = 0
     """Maximum number of client connections from one address; 0 for no separate limit."""
     client_idle_ms: int = 0
-    """A client that is silent for this long is closed; 0: never, as in Redis."""
+    """A client that is idle for this long is closed; 0 disables the timeout, as in Redis."""
     backup_dir: str | None = None
     """Where this node stores scheduled backups; None disables them."""
     backup_every_ms: int = 3_600_000
@@ -121,29 +126,30 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     backup_keep: int = 24
     """How many backups stay in the directory."""
     master_names: tuple[str, ...] = ("mymaster",)
-    """Names of the one master that clients of Redis Sentinel find here."""
+    """The master names under which Sentinel clients find this cluster."""
     log_format: str = TEXT
     """How the lines of the event log are written: `text` (key=value) or `json`."""
     watchdog_ms: int = 30_000
     """The node exits if its event loop makes no progress for this long; 0 disables the watchdog."""
     skip_entry: int = 0
-    """A log entry that stops every node, and that the operator wants skipped; 0: none."""
+    """Index of a log entry that fails on every node and that the operator wants skipped; 0 for none."""
     trust_node: int = 0
-    """The node whose data replaces this one's if they differ and no majority agrees; 0: none."""
+    """Id of the node whose state replaces this node's if the two have diverged and no majority agrees on one
+    state; 0 for none."""
 
     @property
     def record_cache_bytes(self) -> int:
-        """The record cache's share of `cache_bytes`: a quarter of the first 256 MiB, most of the rest.
+        """The record cache's share of `cache_bytes`: 1/4 of the first 256 MiB, and 3/4 of the rest.
 
-        A key takes only a third of the memory in the block cache, but a lookup there is about as slow as one
-        in the OS page cache.
+        RocksDB's block cache would hold a key in a third of the memory. But a lookup in the block cache is
+        about as slow as one in the OS page cache, so extra memory is better spent on records.
         """
         few, more = self._cache
         return few // 4 + more * 3 // 4
 
     @property
     def presence_bytes(self) -> int:
-        """The existence filter's share of `cache_bytes`; it needs 8 bytes for each key on disk."""
+        """The share of `cache_bytes` for the filter that tells whether a key is on disk: 8 bytes per key."""
         few, more = self._cache
         return few * 3 // 8 + more // 8
 
@@ -154,13 +160,13 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def _cache(self) -> tuple[int, int]:
-        """`cache_bytes` split into the base amount that every node needs, and the rest for caching keys."""
+        """`cache_bytes` split into the first 256 MiB and the rest, which the caches share in other ratios."""
         few = min(self.cache_bytes, 256 * MIB)
         return few, self.cache_bytes - few
 
     @property
     def cluster_text(self) -> str:
-        """The canonical `--cluster` text, equal on nodes that were told the same members."""
+        """The `--cluster` value in canonical form, so that it can be compared between nodes."""
         return format_members(self.cluster)
 
     @property
@@ -177,7 +183,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 SETTINGS = tuple(
     name.replace("_", "-").replace("every-ms", "every") for name in ServeConfig.__struct_fields__
 )
-"""Every file key, in the order of the fields."""
+"""The keys that are valid in the TOML file, in the order of the fields of `ServeConfig`."""
 
 _EXAMPLES = {
     "id": "N",
@@ -188,7 +194,7 @@ _EXAMPLES = {
 }
 
 TIMES = ("election_timeout_ms", "heartbeat_ms", "request_timeout_ms")
-"""Settings in milliseconds. At least 10, one tick of a server's clock."""
+"""Names of the settings in milliseconds whose minimum is 10, the length of one Raft tick."""
 
 SIZES = ("snapshot_log_bytes", "cache_bytes")
 """Settings in bytes."""
@@ -197,7 +203,8 @@ SIZES = ("snapshot_log_bytes", "cache_bytes")
 def make_config(settings: Mapping[str, object]) -> ServeConfig:
     """Build and check a configuration from settings by field name. A `None` means "not given"."""
     given = {name: value for name, value in settings.items() if value is not None}
-    # A node that joins, now or before, says where the others reach it; for initial ones --cluster does.
+    # A node that joins, or joined at an earlier start, needs --peer-listen. An initial member's peer address
+    # comes from --cluster.
     joining = "cluster" not in given and ("join" in given or "peer_listen" in given)
     _demand(given, ("id", "data_dir", "listen", "peer_listen" if joining else "cluster"))
     identity = _make_identity(given, {}) if joining else make_identity(given)
@@ -298,7 +305,7 @@ def _demand(given: Mapping[str, object], names: tuple[str, ...]) -> None:
 
 
 def read_config_file(path: str | Path) -> dict[str, object]:
-    """Read a TOML file into settings by field name. An unknown key is an error, not a surprise later."""
+    """Read a TOML file into settings by field name. An unknown key raises UsageError."""
     data = read_text(str(path), "--config")
     try:
         text = data.decode().replace("\r\n", "\n").replace("\r", "\n")
@@ -443,7 +450,7 @@ def _http_address(value: object) -> str | None:
 
 def _number(value: object, name: str, low: int, high: int) -> int:
     text = str(value).strip()
-    # bool is an int to Python, and int() would take "1_0"; neither is a number that anyone meant.
+    # Reject True and "1_0", although Python accepts both as integers.
     if isinstance(value, bool) or not re.fullmatch(r"[0-9]{1,18}", text) or not low <= int(text) <= high:
         raise UsageError(f"{_flag(name)}: {value!r} is not a number from {low:,} to {high:,}")
     return int(text)
@@ -464,7 +471,7 @@ def _duration_ms(value: object, name: str) -> int:
 
 
 def _names(value: object, name: str) -> tuple[str, ...]:
-    """Take the flag's text, or a list of names."""
+    """Parse master names from a comma-separated string or a TOML list."""
     text = ",".join(map(str, value)) if isinstance(value, list | tuple) else _text(value, name)
     names = tuple(dict.fromkeys(part for part in re.split(r"[,\s]+", text) if part))
     if not 1 <= len(names) <= MASTER_NAMES_MAX or not all(re.fullmatch(r"[!-~]{1,128}", n) for n in names):
@@ -475,7 +482,7 @@ def _names(value: object, name: str) -> tuple[str, ...]:
 
 
 def _members(value: object, name: str) -> dict[int, str]:
-    """Take the flag's text, a list of such texts, or a TOML table."""
+    """Parse member addresses from a string (`1=HOST:8001,...`), a list of strings, or a TOML table."""
     if isinstance(value, Mapping):
         value = [f"{node_id}={address}" for node_id, address in value.items()]
     if isinstance(value, list | tuple):

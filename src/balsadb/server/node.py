@@ -55,7 +55,7 @@ from balsadb.util.password_file import read_password_file
 from balsadb.version import __version__
 
 HTTP_CONNECTIONS_MAX = 32
-"""HTTP connections at once; past it the oldest one is closed."""
+"""Limit on concurrent HTTP connections; beyond it the oldest one is closed."""
 MEMBERS_EXPECTED = 8
 """Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
 DRAIN_SECONDS_MAX = 2.0
@@ -68,7 +68,7 @@ class Node:
     def __init__(self, config: ServeConfig) -> None:
         self.config = config
         self.settings = Settings()
-        """Settings of Redis that are kept for CONFIG GET."""
+        """The Redis settings that have no effect here and are stored only for CONFIG GET."""
         self.http_address: str | None = None
         """The address of the HTTP port, once it is open."""
         self._clock = Clock()
@@ -78,7 +78,7 @@ class Node:
         self._master_names = tuple(name.encode() for name in config.master_names)
         self._master_watch = MasterWatch()
         self._found: joining.Found | None = None
-        """The cluster that this node is about to join, at its first start."""
+        """The membership reported by the `--join` address; set only at the first start of a joining node."""
         self._told_removed = False
         self.certificates: Certificates | None = None
         self.trust = PeerTrust()
@@ -104,8 +104,9 @@ class Node:
         loop = asyncio.get_running_loop()
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
-        # Doubled: each peer has two connections, and with TLS as many unauthenticated and HTTP connections
-        # again may be in their handshake.
+        # Reserve descriptors for peer and HTTP connections. The factor is 2 because each peer has two
+        # connections, and with TLS the unauthenticated and HTTP limits apply a second time to connections in
+        # their handshake.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
         self.certificates, self.trust = make_certificates(config), make_trust(config)
@@ -136,7 +137,7 @@ class Node:
         tune_garbage_collector(fully=leaves_garbage(loop))
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
-        """Create the driver, which runs the replica and writes its log, and the checkpoint writer."""
+        """Create the checkpoint writer and the driver, which runs the replica and writes its log."""
         config, data, loop = self.config, self._data, asyncio.get_running_loop()
         self._driver = Driver(self.replica, data.wal, self._clock, loop)
         self._driver.on_configuration = self._configuration_changed
@@ -167,7 +168,8 @@ class Node:
         )
         self._peers = Peers(self._driver, self._admission, self._book, receiver, self.trust)
         outgoing = f"{data.directory.group_path}/outgoing"
-        # A killed process leaves outgoing snapshots behind, whose hard links keep deleted files on disk.
+        # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete
+        # RocksDB files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
         self._calls = Calls(self._admission, self._book.known, self.trust)
         self._sender = SnapshotSender(
@@ -201,7 +203,7 @@ class Node:
             self._schedule_backups(stack, config.backup_dir, backups)
 
     async def _make_logins(self, stack: contextlib.AsyncExitStack) -> Logins:
-        """Read the password, so that a bad file is found before anything is opened."""
+        """Create the password checker, before any port is opened, so that a bad password file fails early."""
         file = self.config.password_file
         password = None if file is None else read_password_file(file, caution=event_log.caution)
         logins = Logins(await asyncio.to_thread(Accounts, password))
@@ -252,7 +254,7 @@ class Node:
         self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
     async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
-        """Ask the `--join` address for the members, since the data directory names none."""
+        """Ask the `--join` address for the cluster's members, which a new data directory does not know."""
         config = self.config
         if config.join is None:
             raise UsageError("this node does not know where its cluster is; start it with --join once more")
@@ -260,7 +262,7 @@ class Node:
         return self._found.configuration, self._found.ever
 
     def _ask_in(self, stack: contextlib.AsyncExitStack) -> None:
-        """Ask to be added to the cluster that was found, unless this node is a member already."""
+        """Start asking the cluster found through `--join` to add this node, unless it is a member already."""
         found = self._found
         if found is None or found.known:
             return
@@ -309,7 +311,8 @@ class Node:
 
     async def _close_state(self) -> None:
         await self._checkpoints.stop()
-        await asyncio.to_thread(self._checkpoints.store.close)  # flushes the memtables
+        # Closing RocksDB flushes its memtables, which is slow.
+        await asyncio.to_thread(self._checkpoints.store.close)
 
     def _schedule_backups(self, stack: contextlib.AsyncExitStack, directory: str, backups: Backups) -> None:
         schedule = BackupSchedule(
@@ -326,7 +329,7 @@ class Node:
         stack.push_async_callback(_end, task)
 
     async def _ask_for_backups(self) -> Sequence[Report]:
-        """Return the other members' backup reports, omitting those that take none or don't reply."""
+        """Return the other members' backup reports, omitting members that take no backups or don't reply."""
         members = [
             member.client_address
             for member in self.replica.configuration.members
@@ -340,7 +343,7 @@ class Node:
         return [report for answer in answers if (report := read_report(answer)) is not None]
 
     async def _start_http_anywhere(self, stack: contextlib.AsyncExitStack, backups: Backups) -> None:
-        """Open the HTTP port on the first available address. If there is none, the node runs without it."""
+        """Open the HTTP port on the first free default address. If none is free, run without an HTTP port."""
         for address in default_address.candidates(self.config, self.replica.configuration.members):
             with contextlib.suppress(UsageError):
                 await self._start_http(stack, address, backups)
@@ -366,7 +369,8 @@ class Node:
             reads_only = self.config.dashboard_commands == "read-only"
             console = Console(self._registry, access, names, reads_only=reads_only)
         app = http.create_app(self.unready, backups, self._introspection, access, console)
-        # Metrics are served without a client certificate only on a port that the operator configured.
+        # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
+        # without one. The default HTTP port has the same certificate requirement as the client port.
         asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
         certificates = make_certificates(self.config, asked) if exposed else None
         runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
@@ -473,7 +477,7 @@ class Node:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys with blocked commands, and of those with one that needs the key to exist."""
+        """The number of keys with blocked commands, and how many of them unblock a command if deleted."""
         return self.replica.waited_keys
 
     @property

@@ -1,4 +1,4 @@
-"""The process of a server: its event loop, its signals, and what it needs of the system."""
+"""The server process: sets up the event loop, signal handlers and open file limit, and runs a node."""
 
 from __future__ import annotations
 
@@ -29,12 +29,14 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
         nonlocal starting
         told.append(number.name)
         stop.set()
-        if starting is not None:  # startup may be blocked on DNS or on a cluster that is down
+        # Cancel the startup, which may be waiting for DNS or for a cluster that is down.
+        if starting is not None:
             starting.cancel()
             starting = None
 
     def on_signal(number: int, frame: object) -> None:
-        # Not `loop.add_signal_handler`: this handler must also run when the loop hangs.
+        # This is installed with `signal.signal`, not `loop.add_signal_handler`, so that it runs even if the
+        # event loop hangs.
         watchdog.stopping()
         if not loop.is_closed():
             loop.call_soon_threadsafe(ask_to_stop, signal.Signals(number))
@@ -78,7 +80,7 @@ def run(config: ServeConfig) -> None:
         import uvloop
 
         runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-    except ImportError:  # no wheel for this platform
+    except ImportError:  # uvloop is not available on every platform
         runner = asyncio.Runner()
     with runner:
         runner.run(_serve(config, Watchdog(config.watchdog_ms / 1000)))

@@ -10,13 +10,14 @@ from typing import Final, Protocol
 from balsadb.util.address import format_address
 
 KEEPALIVE_IDLE_S: Final = 60
-"""A silent connection is probed after this."""
+"""Idle time after which TCP keepalive starts to probe a connection."""
 KEEPALIVE_INTERVAL_S: Final = 15
 KEEPALIVE_PROBES: Final = 4
 """A connection is closed after this many unanswered probes."""
 
 HIGH_DESCRIPTOR: Final = 65_536
-"""Higher than the descriptors of most processes, yet low enough that the descriptor table stays small."""
+"""Upper bound of the descriptor number that `hold_high` picks. It is above the descriptors of most processes,
+yet low enough that the kernel's descriptor table stays small."""
 _SPARE_DESCRIPTORS: Final = 16
 
 
@@ -24,7 +25,7 @@ class Transport(Protocol):
     """The part of an asyncio transport that gives access to socket information."""
 
     def get_extra_info(self, name: str, /) -> object:
-        """Return a fact about the connection, or None."""
+        """Return transport information such as `peername`; None if it is not available."""
         ...
 
 
@@ -43,7 +44,7 @@ def _address(name: object) -> str | None:
 
 
 class Socket(Protocol):
-    """A socket, or what the event loops give out for one."""
+    """A socket, or the socket wrapper that asyncio or uvloop returns."""
 
     def setsockopt(self, level: int, option: int, value: int, /) -> None:
         """Set an option."""
@@ -57,9 +58,9 @@ class Socket(Protocol):
 def keep_alive(
     connection: Socket, idle_s: int = KEEPALIVE_IDLE_S, interval_s: int = KEEPALIVE_INTERVAL_S
 ) -> None:
-    """Let the kernel notice that the other end vanished. Accepted connections inherit this."""
-    # On Linux this timeout overrides the probe count, even for idle connections: a shorter one would close
-    # them after the first lost probe.
+    """Enable TCP keepalive to detect a dead peer. Accepted connections inherit it from their listener."""
+    # On Linux, TCP_USER_TIMEOUT overrides the keepalive probe count, even for idle connections. So it must
+    # cover all probes, or a single lost probe would close the connection.
     give_up_after(connection, 1000 * (idle_s + KEEPALIVE_PROBES * interval_s))
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
@@ -72,7 +73,7 @@ def keep_alive(
 
 
 def give_up_after(connection: Socket, milliseconds: int) -> None:
-    """Close the connection when what was sent is not acknowledged in this time, where the system can do that.
+    """Have the kernel close the connection if sent data stays unacknowledged this long (Linux only).
 
     By default the kernel retransmits with exponential backoff, up to two minutes apart, and gives up after 15
     minutes. So after an outage a connection stays stalled for about as long as the outage lasted. For
@@ -85,17 +86,19 @@ def give_up_after(connection: Socket, milliseconds: int) -> None:
 def keep_unsent(connection: Socket, size: int) -> None:
     """Limit the unsent bytes that the kernel buffers, where the system supports it.
 
-    By default it buffers megabytes for each client that does not read. Bytes in flight don't count.
+    By default the kernel buffers megabytes for each client that does not read. Bytes that are sent but not
+    yet acknowledged don't count against the limit.
     """
     if hasattr(socket, "TCP_NOTSENT_LOWAT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size)
 
 
 def hold_high(listening: int) -> int | None:
-    """Return a second descriptor of a listening socket, higher than those of its clients, or None.
+    """Duplicate a listening socket's descriptor to a number above those of its clients; None on failure.
 
-    Linux closes what a killed process had open from the highest descriptor down. So clients whose connections
-    end find the port closed and go to another server, instead of being accepted by the dying one.
+    Linux closes the descriptors of a killed process from the highest down, so this makes the port close
+    before the client connections. A client that reconnects at once is then refused and tries another node,
+    instead of being accepted by the dying process.
     """
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     highest = HIGH_DESCRIPTOR if soft == resource.RLIM_INFINITY else min(soft, HIGH_DESCRIPTOR)

@@ -1,7 +1,7 @@
 """A node's accounts: `default` has the node's own password, the others are replicated users.
 
-`default` may do everything, so the operator can log in whatever happens to the other users. Without a
-password file every client is `default` until it logs in as another user.
+`default` has all permissions, so no ACL change can lock the operator out. Without a password file every
+client is `default` until it logs in as another user.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from balsadb.server.auth.passwords import ANY, DEFAULT, hash_password
 from balsadb.server.peers.admission import Admission
 
 Identity: TypeAlias = tuple[bytes, int]
-"""A user's name and the log index at which that user was created; 0 for `default`."""
+"""A user's name and the log index at which that user was created. The index is 0 for `default`."""
 
 
 class Accounts:
     """The users and their permissions. The methods are fast enough to call on the event loop."""
 
     def __init__(self, password: bytes | None = None) -> None:
-        """`password` is that of `default`; None if it needs none. Slow, because it hashes the password."""
+        """Hash the password of `default`, which is slow. None means that `default` needs no password."""
         # The password itself is not kept.
         self._hashes = () if password is None else (hash_password(password),)
         self.open = password is None
-        """True when a new connection is `default` without a password."""
+        """True if `default` needs no password, so that a new connection is logged in as `default`."""
         self.users = Users()
-        """The state machine's users, once `serve` was called."""
+        """The replicated ACL users of the state machine; empty until `serve` is called."""
         self._replica: Replica | None = None
         self._admission: Admission | None = None
 
@@ -40,7 +40,7 @@ class Accounts:
 
     @property
     def older_member(self) -> NodeId | None:
-        """A member whose version predates users, or None. Users can't be changed while there is one."""
+        """A member whose release predates ACL users, or None. Such a member blocks all changes to users."""
         return None if self._admission is None else self._admission.older_member()
 
     def hashes(self, user: bytes) -> Sequence[bytes]:
@@ -53,12 +53,12 @@ class Accounts:
         return ANY if account.user.nopass else account.user.passwords
 
     def identify(self, user: bytes) -> Identity:
-        """Return the identity of the user who has this name now; a later user of that name gets another."""
+        """Return the name and creation index of a user. A deleted and recreated user has a new index."""
         account = self.users.get(user)
         return user, 0 if account is None else account.user.born
 
     def refuse(self, who: Identity, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return why a user may not run a command now, or None. A deleted user may do nothing."""
+        """Return the error if the user has no ACL permission for a command or was deleted, else None."""
         account = self.users.find(*who)
         return None if account is None else account.refuse(argv)
 

@@ -10,20 +10,22 @@ from typing import Final
 from balsadb.server.auth.accounts import Identity
 
 SESSION_SECONDS: Final = 8 * 3600
-"""Lifetime of a session, whether it is used or not."""
+"""Lifetime of a dashboard session, counted from the login. Activity does not extend it."""
 SESSIONS_MAX: Final = 64
-"""Beyond this the oldest session of the user with the most is ended, so no user can lock another out."""
+"""Limit on the dashboard sessions of a node. Beyond it, the user with the most sessions loses the oldest one,
+so that no user can lock out another."""
 
 
 class Sessions:
-    """The sessions of one node."""
+    """The dashboard's login sessions on one node."""
 
     def __init__(self, now: Callable[[], float], passwords: Callable[[bytes], Sequence[bytes]]) -> None:
         """`now` is a monotonic clock in seconds; `passwords` returns a user's password hashes."""
         self._now = now
         self._passwords = passwords
         self._sessions: dict[str, tuple[Identity, Sequence[bytes], float]] = {}
-        """By token, oldest first: the user, their password hashes at login, and the expiry time."""
+        """Maps each token to its user, that user's password hashes at login, and the expiry time; oldest
+        first."""
 
     def __len__(self) -> int:
         """Return the number of sessions."""
@@ -41,7 +43,7 @@ class Sessions:
     def find(self, token: str) -> Identity | None:
         """Return the user of a session, or None if it has expired or never existed.
 
-        Changing the user's passwords ends the session, so that it also revokes a stolen token.
+        Changing the user's passwords ends the session, which revokes a stolen token.
         """
         if token not in self._sessions:
             return None

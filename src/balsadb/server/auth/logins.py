@@ -9,10 +9,10 @@
     5. Before a user other than `default` is looked up, a read barrier brings this node up to date, so that a
        password set or removed on another node takes effect here immediately. `default` needs no quorum.
 
-The cache in 1 is safe: it holds only credentials that were verified, so it never answers a wrong guess. Its
-key is random and lives only as long as the process, so its hashes are useless elsewhere, and a program that
-can read the process's memory sees the passwords anyway. An entry is valid only while the user still has the
-password hash that it was verified against.
+The cache of step 1 is safe. It holds only verified credentials, so it does not speed up wrong guesses. The
+key of its hash is random and lives only as long as the process, so the hashes are useless elsewhere; and a
+program that can read the process's memory sees the passwords anyway. An entry is valid only while the user
+still has the password hash that the entry was verified against.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
 
 CHECKS_MAX: Final = 2
-"""Passwords checked at the same time, each in a thread of its own with 16 MiB."""
+"""Limit on concurrent password checks. Each takes a thread and 16 MiB of memory for scrypt."""
 WAITING_MAX: Final = 64
 """Limit on the checks queued for a thread: about four seconds of work."""
 WAITING_PER_ADDRESS_MAX: Final = 8
@@ -46,19 +46,21 @@ FAILURES_PER_CONNECTION_MAX: Final = 3
 """After this many wrong passwords a connection is closed."""
 FAILURES_PER_ADDRESS_MAX: Final = 10
 FAILURES_SECONDS: Final = 10.0
-"""After this many wrong passwords within this period, an address can use only cached credentials until the
-period ends: at most one guess a second. The period is short because legitimate clients that are not cached
-yet may share the address."""
+"""Length of the window in which wrong passwords are counted per client address.
+
+After `FAILURES_PER_ADDRESS_MAX` of them, the address can log in only with cached credentials until the window
+ends. The window is short because legitimate clients may share the address with an attacker.
+"""
 ADDRESSES_MAX: Final = 4096
-"""Addresses whose failures are remembered; beyond this the oldest is forgotten."""
+"""Limit on the client addresses whose failed logins are counted; beyond it the oldest is forgotten."""
 KNOWN_MAX: Final = 1024
 """Size of the cache of verified credentials; beyond it the oldest entry is evicted."""
 REPORT_SECONDS: Final = 60.0
-"""How often wrong passwords are reported on standard error, at most."""
+"""Minimum interval between two event log lines that report wrong passwords."""
 ID_SECONDS: Final = 0.02
 ID_POLLS_MAX: Final = 50
-"""Interval and number of polls for a new cluster's id, from which salts are derived. A cluster gets its id
-right after its first election."""
+"""How many times, `ID_SECONDS` apart, an ACL change polls for the cluster id, from which salts are derived. A
+new cluster gets its id right after its first election."""
 
 _TOO_MANY: Final = ErrorReply(b"TRYAGAIN too many passwords are being checked; nothing was done")
 _TOO_OFTEN: Final = ErrorReply(b"TRYAGAIN too many wrong passwords came from this address; nothing was done")
@@ -80,14 +82,14 @@ class Attempt:
     def __init__(self, party: str, done: Done) -> None:
         self.party = party
         self.done: Done | None = done
-        """None when the client has gone."""
+        """The callback for the result; None once it was called or the client has disconnected."""
 
     def cancel(self) -> None:
-        """Do not call back: the client has gone."""
+        """Drop the callback, because the client has disconnected."""
         self.done = None
 
     def answer(self, refusal: ErrorReply | None) -> None:
-        """Call back, once."""
+        """Pass the result to the callback, unless the attempt was already answered or cancelled."""
         done, self.done = self.done, None
         if done is not None:
             done(refusal)
@@ -115,25 +117,26 @@ class Logins:
         self._threads = ThreadPoolExecutor(CHECKS_MAX, thread_name_prefix="password")
         self._key = os.urandom(32)
         self._known: dict[bytes, bytes] = {}
-        """The cache: for the keyed hash of verified credentials, the password hash that they matched."""
+        """The cache of verified credentials. Maps the HMAC of a name and password to the stored password hash
+        that they matched."""
         self._checks: dict[bytes, _Check] = {}
         self._waiting: deque[_Check] = deque()
         self._running = 0
         self._asking = 0
         """Number of checks that wait for a read barrier."""
         self.confirm: Callable[[Done], None] = lambda done: done(None)
-        """Runs a read barrier and calls back with None or an error reply. Set by the registry."""
+        """Runs a read barrier and calls back with None or an error reply. Set by `ClientRegistry`."""
         self._parties: dict[str, int] = {}
-        """How many checks there are for each address."""
+        """Number of pending password checks per client address."""
         self._failures: dict[str, tuple[int, float]] = {}
         """For each address, the number of wrong passwords and when that count expires."""
         self._reported = 0
-        """Wrong passwords since the last report."""
+        """Number of wrong passwords since they were last reported in the event log."""
         self._last_party = ""
         self._reporting = Periodic("reporting wrong passwords", REPORT_SECONDS, self._say)
 
     def close(self) -> None:
-        """Check nothing more. Waiting clients get no answer."""
+        """Stop checking passwords. Clients with a pending login get no reply."""
         self._waiting.clear()
         self._checks.clear()
         self._reporting.stop()
@@ -195,7 +198,10 @@ class Logins:
     def change_user(
         self, argv: Sequence[bytes], done: Callable[[Loggable], None], polls: int = ID_POLLS_MAX
     ) -> None:
-        """Make an ACL SETUSER or DELUSER ready for the log. `done` may be called before this returns."""
+        """Rewrite an ACL SETUSER or DELUSER for the Raft log, with hashed passwords, and pass it to `done`.
+
+        `done` may be called before this returns, and gets a reply instead if there is nothing to log.
+        """
         salt, older = self.accounts.salt, self.accounts.older_member
         if older is not None:
             done(
@@ -227,7 +233,7 @@ class Logins:
         while self._waiting and self._running < CHECKS_MAX:
             check = self._waiting.popleft()
             if not any(attempt.done for attempt in check.attempts):
-                self._forget(check)  # all of its clients have gone
+                self._forget(check)  # every client that waited for this check has disconnected
                 continue
             self._running += 1
             hashes = self.accounts.hashes(check.user)
@@ -276,7 +282,7 @@ class Logins:
             self._report(attempt.party)
 
     def _report(self, party: str) -> None:
-        """Count a failure for the log. The user name is left out: people type passwords there by mistake."""
+        """Count a failed login for the event log, without the user name, which may be a mistyped password."""
         self._reported += 1
         self._last_party = party
         self._reporting.start()
@@ -290,12 +296,12 @@ class Logins:
 
 
 def _result(ended: asyncio.Future[Loggable]) -> Loggable:
-    """Return the result of hashing, which fails when memory runs out."""
+    """Return the result of the hashing thread, or TRYAGAIN if it failed, as when memory runs out."""
     return _NOT_CHECKED if ended.cancelled() or ended.exception() is not None else ended.result()
 
 
 def _party(host: str) -> str:
-    """Return the unit of rate limiting: an IPv4 address or an IPv6 /64, as one host can use a whole /64."""
+    """Return the rate limit key of a client: its IPv4 address, or its IPv6 /64, which one host may own."""
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:

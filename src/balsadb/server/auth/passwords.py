@@ -6,8 +6,8 @@ node's CPU.
 
 The input to scrypt is the password's SHA-256, because that is what Redis stores: so the `#hash` of a Redis
 user can be imported. A replicated user's salt is derived from the user's name and a per-cluster value. So all
-nodes compute the same hash for a password and can find or remove it, and a precomputed table is useful
-against at most one user of one cluster.
+nodes compute the same hash for a password, which ACL SETUSER needs to remove a password; and a precomputed
+table is useful against at most one user of one cluster.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from balsadb.kv.protocol.reply import ErrorReply
 
 WRONG_PASSWORD: Final = ErrorReply(b"WRONGPASS invalid username-password pair or user is disabled.")
 DEFAULT: Final = b"default"
-"""The user of a client that gives a password and no name, and of all clients where no password is needed."""
+"""The user that AUTH without a user name logs in as. Also the user of new connections if the node has no
+password."""
 NO_USER: Final = b""
 """The user of a connection that has not logged in."""
 ANY: Final = (b"*",)
@@ -31,8 +32,8 @@ ANY: Final = (b"*",)
 SCRYPT_N: Final = 1 << 14
 SCRYPT_R: Final = 8
 SCRYPT_P: Final = 1
-"""Measured on one core of a small server: 58 ms and 16 MiB. Doubling N takes 138 ms, which clients would
-notice when many of them reconnect to a restarted node."""
+"""With these scrypt parameters a hash takes 58 ms and 16 MiB on one core of a small server. With twice the
+`SCRYPT_N` it takes 138 ms, which clients would notice when many reconnect to a restarted node."""
 SALT_BYTES: Final = 16
 HASH_BYTES: Final = 32
 _MEMORY_MAX: Final = 64 * 1024 * 1024
@@ -63,8 +64,8 @@ def salt_of(user: bytes, cluster_salt: bytes) -> bytes:
 def matching(password: bytes, hashes: Sequence[bytes]) -> bytes | None:
     """Return the hash that a password matches, or None. Slow, so call it in a thread.
 
-    With no hashes it still computes one, and it compares all of them even after a match. So its timing does
-    not reveal whether the user exists.
+    It runs scrypt even if `hashes` is empty, and does not stop at the first match. So its timing does not
+    reveal whether the user exists.
     """
     found: bytes | None = None
     digest = digest_of(password)
@@ -85,4 +86,5 @@ def _scrypt(digest: bytes, salt: bytes) -> bytes:
 
 
 _DUMMY_HASH: Final = b"%b:%b:%b" % (_PREFIX, b"00" * SALT_BYTES, b"00" * HASH_BYTES)
-"""Used when there is no user or no password, so that the check takes just as long."""
+"""Checked in place of a real hash if the user is unknown or has no password, so that timing reveals
+neither."""

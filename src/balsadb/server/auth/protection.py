@@ -1,8 +1,8 @@
 """Protected mode: a node that other machines can reach without authentication does not start.
 
-A client of an open client port can read and change everything, and one of an open peer port can rewrite the
-database. On loopback only this machine can connect. On any other address a node must be configured to
-authenticate its peers and clients, or be told that its network is private.
+Without authentication, anyone who reaches the client port can read and change all keys, and anyone who
+reaches the peer port can rewrite the database. That is accepted on loopback. On any other address a node
+needs TLS, a password or a peer secret, or else `--insecure` to declare that its network is private.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _has_passwords(config: ServeConfig) -> bool:
 
 
 def check(config: ServeConfig) -> None:
-    """Refuse to open a port without authentication. Raises UsageError; warns where `--insecure` allows it."""
+    """Raise UsageError if a non-loopback port is unprotected; with `--insecure`, only warn."""
     problems: dict[str, str] = {}
     if is_exposed(config.peer_listen) and not knows_peers(config):
         problems["a peer"] = (
@@ -62,5 +62,5 @@ def check(config: ServeConfig) -> None:
 
 
 def is_exposed(address: str) -> bool:
-    """Tell whether other machines can reach what listens at an address."""
+    """Tell whether a listen address is reachable from other machines, that is, not loopback."""
     return not is_loopback([parse_address(address)])

@@ -1,9 +1,9 @@
 """Prepares ACL SETUSER and DELUSER for the log, which gets only the hashes of passwords.
 
-The node that the client is connected to hashes in a thread, so that no password reaches the log, the other
-nodes or the disk. Nor does an invalid argument: it might be a password without its `>`. The salt is derived
-from the user's name (`passwords.salt_of`), so on any node `<password` and `!hash` yield the same bytes as the
-earlier `>password` or `#hash`.
+The origin hashes the passwords in a thread, so that no password reaches the log, the other nodes or the disk.
+Invalid arguments are not logged either: one might be a password that lacks its `>` prefix. The salt is
+derived from the user's name (`passwords.salt_of`), so on any node the rules that remove a password
+(`<password`, `!hash`) yield the same hash as the rules that added it (`>password`, `#hash`).
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 Loggable: TypeAlias = list[bytes] | Status | ErrorReply
 """The command for the log, or the reply if nothing is to be logged."""
 HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
-"""Passwords in one ACL SETUSER: enough to replace all that a user has."""
+"""Limit on the passwords in one ACL SETUSER: enough to remove a user's maximum and add as many new ones."""
 
 _SIGNS: Final = {b">": b"#", b"<": b"!", b"#": b"#", b"!": b"!"}
 _PATTERN_SIGNS: Final = (b"~", b"%", b"&")
 _SHOWN: Final = (b"+", b"-", b"(", *_PATTERN_SIGNS)
 """Prefixes of arguments that are not passwords, so that errors may quote them."""
 _BLANKS: Final = (b" ", b"\t", b"\n", b"\v", b"\f", b"\r", b"\0")
-"""Bytes that Redis rejects in a pattern."""
+"""Bytes that Redis rejects in an ACL key or channel pattern."""
 _OPERATOR: Final = frozenset({b"on", b"~*", b"&*", b"+@all"})
 """The rules that `default` always has, as ACL LIST shows them."""
 _NEW_USER: Final = User(b"anybody", 0)
@@ -44,7 +44,7 @@ _TOO_MANY: Final = bad_modifier(SECRET, b"At most %d passwords can be given at a
 
 
 def has_secrets(argv: Sequence[bytes]) -> bool:
-    """Tell whether a change has passwords in it, so that it takes time to make it ready for the log."""
+    """Tell whether an ACL command contains passwords or their hashes, so that `make_loggable` may be slow."""
     return argv[1].upper() == b"SETUSER" and any(word[:1] in _SIGNS for word in argv[3:])
 
 
@@ -82,7 +82,7 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
 
 
 def _is_name(name: bytes, users: Users) -> bool:
-    """Return whether an argument may be a user name rather than a misplaced password."""
+    """Return whether an argument is a plausible user name, and not a password rule in the name's place."""
     return is_user_name(name) and (name[:1] not in _SIGNS or users.get(name) is not None)
 
 

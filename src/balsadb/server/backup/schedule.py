@@ -1,9 +1,10 @@
 """Scheduled backups (`--backup-dir`): one node at a time takes them, preferably a follower.
 
 There is no coordinator, and nothing is written to the Raft log. A node whose newest backup is too old asks
-the other members for the age of theirs (RAFT STATUS). If all are too old, the follower with the lowest id and
-a working backup directory takes one, or the leader if there is no such follower. If that node does not start,
-the others do after a while: a duplicate backup is harmless, a missing one is not.
+the other members for the age of their backups (RAFT STATUS). If all are too old, the preferred node takes a
+backup: the follower with the lowest id and a working backup directory, or the leader if there is no such
+follower. If the preferred node does not begin a backup, the others do after a while: a duplicate backup is
+harmless, a missing one is not.
 
 A subprocess (`storage.backup.saved`) writes the file from a hard-linked snapshot. Failures show in the event
 log, /status and /metrics, and the node keeps running. A hung subprocess is killed. After any failure the node
@@ -31,13 +32,15 @@ from balsadb.storage.backup.saved import Outcome
 LOOK_SECONDS: Final = 10.0
 """Interval between checks whether a backup is due; shortened when backups are frequent."""
 PATIENCE_LOOKS: Final = 6
-"""Checks for which a node defers to the preferred node before it takes the backup itself."""
+"""Number of scheduling checks for which a node leaves a due backup to the preferred node (normally the
+follower with the lowest id), before it takes the backup itself."""
 PROBLEM_MS: Final = 600_000
 """Backoff before the directory is checked again after a failure; capped by the backup interval."""
 FIRST_PROBLEM_MS: Final = 60_000
 """Backoff after the first failure, which may be transient."""
 LIMIT_MS_MIN: Final = 10_000
-"""Lower bound of the age limit and the stall timeout, however short the backup interval is."""
+"""Lower bound of two times derived from the backup interval: the age at which a backup is overdue, and the
+timeout for a backup subprocess that makes no progress."""
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -54,7 +57,7 @@ class Report(msgspec.Struct, frozen=True):
 
 
 def read_report(answer: object) -> Report | None:
-    """Parse a member's reply to RAFT STATUS; None if it takes no backups or did not reply."""
+    """Parse a member's reply to RAFT STATUS; None if the member takes no backups or did not reply."""
     if isinstance(answer, BaseException | ErrorReply):
         return None
     facts = joining.fields(answer)
@@ -87,13 +90,15 @@ class BackupSchedule:
         self._directory, self._every_ms, self._keep = directory, every_ms, keep
         self._run = run_process
         self._made_at_ms: Millis | None = None
-        """When the newest backup was made, by the monotonic clock; None: there is none."""
+        """Monotonic time of the newest backup in this node's directory; None if there is none."""
         self._others_made_at_ms: Millis | None = None
         """Monotonic time of the newest backup of any other member."""
         self._known_ms: Millis = 0
-        """Wall-clock time in the name of the newest known backup; older files need no check."""
+        """The timestamp in the file name of the newest known good backup. Older files need not be
+        verified."""
         self._check_at_ms: Millis | None = 0
-        """When to check the directory next (at startup and after a failure); None while it works."""
+        """When to check the backup directory next, at startup or after a failure; None if no check is
+        needed."""
         self._backoff_ms = FIRST_PROBLEM_MS
         self._busy_since_ms: Millis | None = None
         """When this node first saw that another member is taking a backup."""
@@ -101,9 +106,9 @@ class BackupSchedule:
         self.age_limit_ms = max(2 * every_ms, LIMIT_MS_MIN)
         """A backup is overdue once the cluster's newest one is older than this."""
         self._passed_on = 0
-        """Number of checks in which this node has deferred to another one."""
+        """Number of scheduling checks in which this node has left a due backup to the preferred node."""
         self.problem = ""
-        """Why the last attempt has failed; empty when it has not."""
+        """Why the last backup or directory check failed; empty if it succeeded."""
         self.retention = ""
         """Why old backups could not be deleted; empty if they were."""
         self.busy = False
@@ -112,12 +117,12 @@ class BackupSchedule:
 
     @property
     def age_ms(self) -> Millis:
-        """How old the newest good backup in the directory is; -1: there is none."""
+        """Age of the newest valid backup in this node's directory; -1 if there is none."""
         return self._age_ms(self._made_at_ms)
 
     @property
     def cluster_age_ms(self) -> Millis:
-        """How old the newest good backup of any member is; -1: none is known."""
+        """Age of the newest valid backup of any member; -1 if none is known."""
         return self._age_ms(self._made_at_ms, self._others_made_at_ms)
 
     def _age_ms(self, *made_at_ms: Millis | None) -> Millis:
@@ -137,7 +142,7 @@ class BackupSchedule:
             await asyncio.sleep(self.pause_seconds())
 
     def pause_seconds(self) -> float:
-        """Return the delay until the next check, at most until this node's backup becomes too old."""
+        """Return the delay until the next scheduling check, which is no later than the next backup is due."""
         pause = min(LOOK_SECONDS, self._every_ms / 10_000)
         if 0 <= (age_ms := self.age_ms) < self._every_ms:
             return min(pause, (self._every_ms - age_ms) / 1000)
@@ -160,7 +165,8 @@ class BackupSchedule:
             await self._check(cluster, status.id)
         if not self._is_due():
             return
-        others = await self._ask_others()  # also after a problem, to know the age of their backups
+        # A node that can't take backups asks too, because it reports the age of the cluster's newest backup.
+        others = await self._ask_others()
         if ages_ms := [other.age_ms for other in others if other.age_ms >= 0]:
             at_ms = self._clock.monotonic_ms() - min(ages_ms)
             self._others_made_at_ms = max(at_ms, self._others_made_at_ms or at_ms)
@@ -220,6 +226,6 @@ class BackupSchedule:
         try:
             return await self._run(*words, stall_seconds=self._stall_seconds)
         except Hung:
-            # The destination may just be slow; a short timeout must not make every backup fail.
+            # The backup destination may just be slow. Double the timeout, so that not every backup fails.
             self._stall_seconds = min(2 * self._stall_seconds, STALL_SECONDS_MAX)
             raise

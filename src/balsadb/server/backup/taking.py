@@ -3,7 +3,8 @@
 A backup contains every write acknowledged before the request, so it is a linearizable read: wait for a read
 index, make a durable checkpoint, then snapshot the RocksDB files with hard links. The files are streamed
 unchanged, in the frames of a snapshot transfer; the receiver verifies them and builds the backup. A serving
-node thus sorts and encodes nothing, and throttles itself by sleeping after each chunk for as long as it took.
+node thus sorts and encodes nothing, and throttles itself by sleeping after each chunk for as long as reading
+and sending that chunk took.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ CHECKPOINT_SECONDS_MAX: Final = 60.0
 """How long a durable checkpoint may take before a backup is refused."""
 FILE_PIECE_BYTES: Final = 256 * 1024
 STALL_SECONDS_MAX: Final = 300.0
-"""A subprocess without progress for this long counts as hung. Retries against a bucket give up sooner."""
+"""A backup subprocess that makes no progress for this long counts as hung. This is longer than its retries of
+a request to an object store take."""
 END_SECONDS: Final = 1.0
 """Grace period after SIGTERM, and again after SIGKILL: a hung subprocess must not delay shutdown."""
 
@@ -60,7 +62,7 @@ class Backups:
     async def stream(self) -> AsyncGenerator[bytes, None]:
         """Yield an `Offer` frame, then the chunks of all files of the snapshot.
 
-        Raises Unavailable, before the first frame if no backup can be taken now.
+        Raises Unavailable. If no backup can be taken now, that happens before the first frame.
         """
         async with self.copy() as copy:
             yield encode_transfer(copy.offer)
@@ -77,7 +79,7 @@ class Backups:
                         break
 
     async def file(self) -> AsyncGenerator[bytes, None]:
-        """Yield the file that `balsadb restore` takes. Raises Unavailable, as `stream`."""
+        """Yield the bytes of a backup file for `balsadb restore`. Raises Unavailable like `stream`."""
         replica = self._driver.replica
         cluster = replica.configuration.cluster_id.hex()[:8]
         async with self.copy() as copy:
@@ -93,7 +95,7 @@ class Backups:
 
     @asynccontextmanager
     async def copy(self) -> AsyncGenerator[Outgoing, None]:
-        """Take a snapshot that includes every acknowledged write, and remove it on exit.
+        """Take a snapshot that includes every acknowledged write, and delete it when the context exits.
 
         Raises Unavailable.
         """
@@ -116,7 +118,7 @@ class Backups:
                 self._busy = False
 
     async def _barrier(self) -> Index:
-        """Wait until everything acknowledged anywhere is applied here; returns the applied index."""
+        """Wait until this node has applied every write acknowledged by any node; return the applied index."""
         replica = self._driver.replica
         answer: asyncio.Future[ErrorReply | None] = asyncio.get_running_loop().create_future()
         inquiry = ReadBarrier(lambda refusal: None if answer.done() else answer.set_result(refusal))
@@ -133,7 +135,7 @@ class Backups:
             replica.take_snapshot()
             self._driver.wake()
         deadline = asyncio.get_running_loop().time() + CHECKPOINT_SECONDS_MAX
-        # Nothing signals the end of a checkpoint.
+        # Poll, because no event signals that a checkpoint is complete.
         while replica.snapshot_index < index:
             if asyncio.get_running_loop().time() > deadline:
                 raise Unavailable("the state could not be written in time")

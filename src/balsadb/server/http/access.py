@@ -21,10 +21,11 @@ class Access:
     """The access rules of one HTTP port."""
 
     def __init__(self, logins: Logins | None, is_open: bool, needs_certificate: bool) -> None:
-        """`logins` checks passwords; without it none is needed.
+        """`logins` checks passwords; if it is None, no password is needed.
 
-        Unless the port `is_open`, a caller needs a login or a client certificate, because these endpoints
-        expose the whole database. If the client port requires both, so does this port.
+        Unless `is_open`, a caller needs a login or a client certificate, because backups and commands expose
+        the whole database. If the client port requires both a password and a certificate, so does the HTTP
+        port.
         """
         self.logins = logins
         self._open = is_open
@@ -36,13 +37,13 @@ class Access:
         return self.logins is not None and not self.logins.accounts.open
 
     def knows(self, request: web.Request) -> bool:
-        """Tell whether the caller may read data, assuming that it has logged in if that is required."""
+        """Tell whether the caller may read data, assuming that any required password was checked."""
         return self._open or _has_certificate(request) or (self.asks and not self._needs_certificate)
 
     def trusts(self, request: web.Request) -> bool:
-        """Tell whether the caller may also write data, assuming that it has logged in if that is required.
+        """Tell whether the caller may also write data, assuming that any required password was checked.
 
-        If certificates are the only client authentication, connecting over loopback is not enough.
+        If clients authenticate only by certificate, a writer needs a certificate even on loopback.
         """
         if self._needs_certificate and not self.asks:
             return _has_certificate(request)

@@ -1,12 +1,12 @@
 """The dashboard's commands: login, and Redis commands over HTTP.
 
-    GET  /session    who one is, and what the dashboard may do
+    GET  /session    the logged-in user, and what the dashboard may do
     POST /login      {"user": ..., "password": ...}; sets a cookie
     POST /logout
-    GET  /commands   what commands there are, for completion
+    GET  /commands   the list of commands, for completion
     GET  /backup     a file for `balsadb restore`
-    POST /commands   {"database": 0, "commands": [["GET", "k"]]}, each character a byte; answers as the client
-                     port does
+    POST /commands   {"database": 0, "commands": [["GET", "k"]]}, with one character per byte; the response is
+                     the replies in RESP
 
 Two defenses keep other sites from reaching the data through a visitor's browser. Against CSRF, a POST must be
 JSON and carry a header that only a same-origin page can send. Against DNS rebinding, a node without a
@@ -115,7 +115,7 @@ class Console:
     # --------------------------------------------------------------- authentication
 
     def find_user(self, request: web.Request) -> Identity | None:
-        """Return the user who sent a request, or None if a login is required."""
+        """Return the user who sent a request; None if it needs a login and has no valid session cookie."""
         logins = self._access.logins
         if logins is None or not self._access.asks:
             return DEFAULT, 0
@@ -125,8 +125,8 @@ class Console:
     def refuse_foreign(self, request: web.Request) -> str | None:
         """Return why a request is rejected as cross-origin or untrusted, or None if it is accepted."""
         site, origin = request.headers.get("Sec-Fetch-Site"), request.headers.get("Origin")
-        # Not `request.host`: without this header older versions of aiohttp make a DNS lookup, which blocks
-        # the event loop.
+        # Avoid `request.host`: if the Host header is missing, older versions of aiohttp make a DNS lookup,
+        # which blocks the event loop.
         host = request.headers.get("Host", "")
         if site is not None:
             if site != "same-origin":
@@ -144,8 +144,8 @@ class Console:
     ) -> web.Response | Callable[[], ErrorReply | None]:
         """Return a repeatable permission check for `argv`, or the response that rejects the download.
 
-        A download starts from a link, which can't send `OWN_HEADER`. So the browser must send either
-        Sec-Fetch-Site or the session cookie.
+        A download starts from a link, which can't send the CSRF header `OWN_HEADER`. Instead the browser must
+        send either Sec-Fetch-Site or the session cookie.
         """
         reason = self.refuse_foreign(request)
         if reason is None and not self._access.asks and "Sec-Fetch-Site" not in request.headers:
@@ -228,7 +228,7 @@ class Console:
 
     async def _run(self, request: web.Request) -> web.Response:
         if self.find_user(request) is None:
-            return refuse(NO_CREDENTIALS, {})  # before parsing, which is slow for a large body
+            return refuse(NO_CREDENTIALS, {})  # check the login before parsing the body, which may be large
         asked = await self._read(request, _Batch, COMMANDS_BYTES_MAX)
         if isinstance(asked, web.Response):
             return asked
@@ -261,7 +261,7 @@ class Console:
         return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
 
     def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> ErrorReply | None:
-        """Apply the checks that precede the per-command ACL check; return an error reply or None."""
+        """Check the SELECT permission and read-only mode before any command runs; return any error."""
         logins = self._access.logins
         if database and logins is not None:
             select = [b"SELECT", b"%d" % database]
@@ -294,7 +294,8 @@ class Console:
 def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
     """Return an error reply if a read-only dashboard may not run the command, else None."""
     name = b"|".join(argv[:2]).upper()
-    if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):  # which the permission for CONFIG GET would allow
+    # The permission for CONFIG GET would also allow these two.
+    if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):
         return no_permission(_READER, name)
     return _READING.refuse(argv)
 

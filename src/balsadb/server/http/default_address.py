@@ -1,7 +1,7 @@
 """Chooses the HTTP address when `--http-listen` is not given.
 
-Backups and monitoring need the port, so it is open by default. Since the operator did not ask for it, it must
-neither prevent startup nor expose data to anyone whom the client port would refuse.
+Backups and monitoring need the HTTP port, so it is open by default. Since the operator did not ask for it,
+this port must neither prevent startup nor expose data to anyone whom the client port would refuse.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
     if host is None:
         return
     usual = parse_address(config.listen)[1] + ABOVE_CLIENTS
-    # A member on this machine that is down at the moment needs its ports again.
+    # Avoid the ports of all members: one that is down now may run on this machine and need its port again.
     named = [address for member in members for address in (member.peer_address, member.client_address)]
     if usual <= PORT_MAX and usual not in {parse_address(address)[1] for address in named if address}:
         yield format_address(host, usual)
@@ -39,12 +39,13 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
 
 
 def _host(config: ServeConfig) -> str | None:
-    """Return a host on which the port is as well protected as the client port, or None."""
+    """Return a listen host that protects the HTTP port as well as the client port; None if none does."""
     host, _ = parse_address(config.listen)
     if protection.is_exposed(config.listen):
-        # Without authentication only a firewall protects the node, and it may not cover this port.
+        # Without client authentication only a firewall protects the node, and its rules may not cover the
+        # HTTP port. So listen on loopback then.
         return host if protection.knows_clients(config) else "127.0.0.1"
-    # On loopback the port has no TLS, so it could not enforce the required client certificate.
+    # On loopback the HTTP port has no TLS, so it stays closed if clients must present a certificate.
     return None if config.client_certificates == "yes" else host
 
 

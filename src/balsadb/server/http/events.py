@@ -1,7 +1,7 @@
 """/events: what /status says, sent to the dashboard once a second as server-sent events.
 
     event: history    data: samples of the last minutes, once at the beginning
-    event: status     data: /status, and in `samples` the newest seconds
+    event: status     data: /status, plus the samples of the last few seconds in `samples`
 
 Each event is encoded once for all streams, and only if there are readers. A slow reader is dropped. At the
 stream limit, the oldest stream of the address with the most streams is closed, and its browser reconnects; so
@@ -28,7 +28,8 @@ QUEUE_MAX: Final = 5
 """Maximum number of queued events per reader; a reader that exceeds it is dropped."""
 PERIOD_SECONDS: Final = 1.0
 SAMPLES: Final = 3
-"""Samples in one event, so that a reader misses none."""
+"""Number of recent one-second samples in each status event. Events overlap, so that a reader misses no
+sample."""
 RETRY_MS: Final = 1000
 """A browser reconnects after this time."""
 
@@ -48,18 +49,18 @@ class _Stream:
         self.host = request.remote
         self.transport = request.transport
         self.pieces: asyncio.Queue[bytes | None] = asyncio.Queue(QUEUE_MAX)
-        """None ends the stream."""
+        """The encoded events that are waiting to be sent. A None ends the stream."""
 
     def put(self, piece: bytes | None) -> None:
-        """Queue an event, or drop the reader."""
+        """Queue an event; if the queue is full, abort the reader's connection."""
         try:
             self.pieces.put_nowait(piece)
         except asyncio.QueueFull:
             if self.transport is not None:
-                self.transport.abort()  # its handler is stuck in a write, which fails now
+                self.transport.abort()  # this fails the write in which the stream's handler is stuck
 
     def end(self) -> None:
-        """End the stream, at once if the reader does not keep up."""
+        """End the stream: gracefully if no events are queued, otherwise by aborting the connection."""
         if self.pieces.empty() or self.transport is None:
             self.put(None)
         else:
@@ -90,7 +91,7 @@ class Events:
         self._streams[stream] = None
         try:
             response = web.StreamResponse(headers=_HEADERS)
-            response.force_close()  # a stream that has ended leaves no idle connection behind
+            response.force_close()  # close the connection when the stream ends, instead of keeping it alive
             await response.prepare(request)
             stream.put(
                 b"retry: %d\n" % RETRY_MS + _event("history", list(self._introspection.history.samples))
@@ -99,7 +100,7 @@ class Events:
                 stream.put(self._status())
             else:
                 self._publishing.start()
-            with contextlib.suppress(ConnectionError):  # readers leave when they like; that is no fault
+            with contextlib.suppress(ConnectionError):  # a browser may disconnect at any time
                 while (piece := await stream.pieces.get()) is not None:
                     await response.write(piece)
                 await response.write_eof()
@@ -110,7 +111,7 @@ class Events:
                 self._publishing.stop()
 
     def _make_room(self) -> None:
-        """End the oldest stream of the address that has the most."""
+        """End the oldest stream of the client address that has the most streams."""
         held = Counter(stream.host for stream in self._streams)
         most = max(held.values())
         oldest = next(stream for stream in self._streams if held[stream.host] == most)

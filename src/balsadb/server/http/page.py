@@ -26,7 +26,7 @@ POLICY: Final = (
 
 
 class Page:
-    """All files by the paths at which they are served, each with its headers."""
+    """The dashboard's files by URL path, each with its response headers."""
 
     def __init__(self) -> None:
         """Load the files from the package."""

@@ -1,12 +1,13 @@
 """The HTTP port: health checks, metrics, backups and the dashboard.
 
-`/livez` answers 200 as long as the process runs its loop. `/readyz` answers 200 when this node can serve and
-503 with the reason otherwise. `/metrics` is for Prometheus, `/status` for programs (JSON), `/` for people: a
-page that follows `/events`. `POST /backup` streams a snapshot, for `balsadb backup`. The page's commands are
-in `console.py`.
+`/livez` answers 200 as long as the event loop runs. `/readyz` answers 200 when this node can serve, and
+otherwise 503 with the reason. `/metrics` is for Prometheus, `/status` is JSON, and `/` is the dashboard,
+which gets its updates from `/events`. `POST /backup` streams a snapshot, for `balsadb backup`. The endpoints
+through which the dashboard runs commands are in `console.py`.
 
-Where clients need a password, `/backup` and the commands do, too. The others never do: they show metrics and
-server addresses but no keys, values or clients, and load balancers and Prometheus must reach them.
+If clients need a password, so do `/backup` and the dashboard's commands. The other endpoints never need one:
+they show metrics and server addresses but no keys, values or clients, and load balancers and Prometheus must
+reach them.
 
 Everything else is 404. aiohttp takes a quarter of a second to import, so only a server imports this module.
 """
@@ -49,7 +50,7 @@ SHUTDOWN_S: Final = 1.0
 STALLED_S: Final = 30.0
 """A client that reads nothing of its response for this long is disconnected."""
 BACKLOG: Final = 64
-"""Connections waiting to be accepted."""
+"""The listen backlog of the HTTP port."""
 
 Readiness: TypeAlias = Callable[[], str | None]
 """Returns None if the node can serve, otherwise the reason why it can't."""
@@ -177,7 +178,7 @@ async def start(
     connections_max: int = 32,
     certificates: Certificates | None = None,
 ) -> web.AppRunner:
-    """Listen on `host:port` (port 0: any free one, see `runner.addresses`), by TLS with `certificates`.
+    """Listen on `host:port`, with TLS if `certificates` is given. Port 0 picks a free port.
 
     Beyond `connections_max` connections the oldest is closed. Raises UsageError if the address can't be
     bound.
@@ -190,7 +191,7 @@ async def start(
         max_line_size=LINE_BYTES_MAX,
         max_field_size=LINE_BYTES_MAX,
         shutdown_timeout=SHUTDOWN_S,
-        auto_decompress=False,  # no decompression bombs (bad input 45)
+        auto_decompress=False,  # prevents decompression bombs (case 45 in docs/bad-inputs.md)
     )
     await runner.setup()
     try:
@@ -227,7 +228,8 @@ async def _ready(request: web.Request) -> web.Response:
 
 async def _backup(request: web.Request) -> web.StreamResponse:
     if "Origin" in request.headers:
-        # Browsers send Origin with every POST. A web page must not reach the data through its visitor.
+        # Reject browsers, which send Origin with every POST. Otherwise a malicious web page could request a
+        # backup through its visitor's browser.
         return web.Response(text="backups are not given to browsers", status=403)
     access = request.app[_ACCESS]
     refuse = await access.log_in(request, BACKUP)
@@ -240,7 +242,7 @@ async def _backup(request: web.Request) -> web.StreamResponse:
 
 
 async def _download(request: web.Request) -> web.StreamResponse:
-    """Give a backup to a user of the dashboard."""
+    """Stream a backup file to a dashboard user (GET /backup)."""
     refuse = request.app[_CONSOLE].judge_download(request, BACKUP)
     if isinstance(refuse, web.Response):
         return refuse
@@ -261,7 +263,8 @@ async def _send(
             piece = await anext(stream)
         except Unavailable as error:
             return web.Response(text=str(error), status=503)
-        if (refusal := refuse()) is not None:  # check again: the checkpoint may have taken a minute
+        # Check the permission again, because the backup's checkpoint may have taken a minute.
+        if (refusal := refuse()) is not None:
             return refuse_caller(refusal)
         response = web.StreamResponse(headers={"Content-Type": "application/octet-stream", **headers})
         await response.prepare(request)

@@ -1,4 +1,4 @@
-"""Peer addresses, learned from configurations and from the hellos of nodes that our log lacks."""
+"""Peer addresses, learned from configurations and from the handshakes of nodes not yet in this node's log."""
 
 from __future__ import annotations
 
@@ -9,15 +9,16 @@ from balsadb.raft.types import Configuration, NodeId
 from balsadb.util.address import parse_address
 
 ADDRESSES_MAX = 256
-"""Limit on addresses learned from hellos; addresses from configurations are not limited."""
+"""Once this many addresses are known, no more are learned from handshakes. Addresses from configurations are
+always recorded."""
 
 
 class AddressBook:
-    """Every address that was ever learned, but for those of removed nodes.
+    """The peer address of every node that was ever learned, except for removed nodes.
 
-    An address is kept even if a configuration lacks the node: an installed snapshot may predate the
-    membership of the leader that sent it. Without that leader's address this node could acknowledge nothing,
-    and would never receive the entry that adds the leader.
+    An address is kept even if the current configuration lacks the node, because an installed snapshot may be
+    older than the entry that added the current leader. Without the leader's address this node could
+    acknowledge nothing, and would never receive that entry.
     """
 
     def __init__(self, me: NodeId, dial: Mapping[NodeId, str]) -> None:
@@ -25,7 +26,7 @@ class AddressBook:
         self._me = me
         self._dial = dial
         self.known: dict[NodeId, tuple[str, int]] = {}
-        """Shared with the transports, so it is updated in place."""
+        """Peer address by node id. Other objects hold references to this dict, so it is updated in place."""
 
     def learn(self, configuration: Configuration) -> None:
         """Record the addresses of a configuration's members."""
@@ -34,7 +35,7 @@ class AddressBook:
                 self.known[member.id] = parse_address(self._dial.get(member.id, member.peer_address))
 
     def called(self, node: NodeId, address: str) -> bool:
-        """Record the address in a caller's hello; return True if it is new."""
+        """Record the address that a connecting node gave in its `Hello`; return True if it was not known."""
         if node == self._me or node in self.known or not address or len(self.known) >= ADDRESSES_MAX:
             return False
         try:

@@ -1,10 +1,10 @@
 """Which nodes may talk to this one as members, and whether this one may vote (rule W5).
 
-Two nodes exchange hellos before anything else. Each notes in its `META`, durably, which data directory
-(store id) it met under which node id. An empty directory may only start to vote when **all** other initial
-members have said that they never met another directory under its id: then it can't be the successor of a
-disk that has already voted or acknowledged something. That is why the first start needs all initial
-members up once, and later starts do not.
+Every peer connection starts with a handshake (`Hello`, then `Welcome` or `Refused`). Each node durably
+records the other's node id and store id in the file `META`. A node with a new data directory may vote only
+once **all** other initial members have confirmed that they never saw another store id for its node id. That
+proves that the directory does not replace a lost one that had already voted or acknowledged entries. So the
+first start needs all initial members to be up once, and later starts do not.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Refused, Welcome
 from balsadb.wire.handshake import MESSAGES
 
 IDENTITIES_MAX = 1024
-"""Limit on remembered hellos; beyond it, nodes that the log does not know are not recorded."""
+"""Limit on the nodes for which handshake data (store id, client address, feature level) is kept in memory. It
+bounds the memory taken by nodes that are not in this node's configuration."""
 
 
 ONE_ALONE = (
@@ -49,15 +50,16 @@ class Admission:
         self._directory = directory
         self._cluster_digest = cluster_digest
         self._confirmed: set[NodeId] = set()
-        """Initial members that have never met another directory under our id."""
+        """Initial members that have confirmed that they never saw another store id for this node's id."""
         self._process = secrets.token_bytes(16)
         self.copies = Copies()
         self.on_doubt: Callable[[NodeId], None] = _ignore
-        """Called to reconnect to a node that may be running twice."""
+        """Called with a node that may be running twice, to reconnect and see which process answers at its
+        address."""
         self._update_eligibility()
 
     def hello(self, target: NodeId, purpose: int = MESSAGES) -> Hello:
-        """Make the hello for a connection to `target`."""
+        """Build the `Hello` that opens the handshake with `target`."""
         meta, replica = self._directory.meta, self._replica
         return Hello(
             protocol_version=PROTOCOL_VERSION,
@@ -76,10 +78,11 @@ class Admission:
         )
 
     def answer(self, hello: Hello) -> Welcome | Refused:
-        """Decide on the hello of a node that has connected to us."""
+        """Accept or refuse the `Hello` of a node that has connected to this one."""
         if hello.cluster_id in self._replica.configuration.former:
-            # Rule M4: this comes before all other checks, so that the node learns that it is out. Two nodes
-            # of the old cluster could otherwise form a majority and serve obsolete data.
+            # The sender has the id of this cluster from before a recovery (rule M4). Check this first, so
+            # that the sender learns that it is removed. Otherwise two such nodes could form a majority and
+            # serve obsolete data.
             return Refused(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
         reason = self._objection(hello)
         if reason is not None:
@@ -125,7 +128,8 @@ class Admission:
     def refused(self, refusal: Refused) -> str:
         """Handle a refusal of our hello, and return its reason.
 
-        A removed node falls silent (rule M1), and a duplicate process exits (rule W5).
+        If the refusal says that this node was removed, it stops taking part in Raft (rule M1). If it says
+        that this process is a duplicate, the process exits (rule W5).
         """
         if refusal.copy:
             stop_process(f"{refusal.reason}. {ONE_ALONE}")
@@ -141,10 +145,10 @@ class Admission:
             self._write_meta(msgspec.structs.replace(self._directory.meta, cluster_id=cluster_id))
 
     def older_member(self) -> NodeId | None:
-        """Return a member that is known to be too old for batches with ACL users, or None (rule S4).
+        """Return a member whose release can't apply log entries with ACL users, or None (rule S4).
 
-        A member that has not connected since our start may be too old as well. It stops with an error message
-        at the first such entry, and resumes there once it is upgraded.
+        Only members that have connected since this node started are known. Any other member that is too old
+        stops with an error at the first such entry, and resumes there once it is upgraded.
         """
         members = self._replica.configuration.everyone()
         return next((node for node in members if self._replica.levels.get(node, USERS) < USERS), None)
@@ -152,7 +156,7 @@ class Admission:
     # ---------------------------------------------------------------- inside
 
     def _refuse_copy(self, hello: Hello) -> Refused | None:
-        """Refuse a copy: a second process of a node (rule W5)."""
+        """Return a refusal if the `Hello` may come from a second process of a running node (rule W5)."""
         node, verdict = hello.node_id, self.copies.judge(hello, self._replica.now_ms)
         if verdict is Verdict.NODE:
             return None
@@ -193,8 +197,9 @@ class Admission:
             )
         named = hello.cluster_id and self._cluster_id()
         if not named and hello.cluster_digest != self._cluster_digest:
-            # Also checked if only one of the two lacks a cluster id: it may be a restored node (rule M4) at
-            # the address of a node of the old cluster, and neither may record that it met the other.
+            # The digests are compared even if just one node lacks a cluster id. That node may have been
+            # restored from a backup (rule M4) at the address of a member of the old cluster, and the two must
+            # not record each other's store id.
             return (
                 "the --cluster texts of the two nodes differ, or the backups that they were restored from; "
                 "both must be the same on every node"
@@ -216,11 +221,12 @@ class Admission:
         return None
 
     def _meet(self, node: NodeId, store_id: bytes, client_address: str) -> str | None:
-        """Check a node's store id against the log and `META`, and record it durably."""
+        """Check a node's store id against the log and `META`, and record it; return any reason to refuse."""
         configuration = self._replica.node.configuration
         if self._cluster_id() and configuration.member(node) is None and node not in self._replica.node.gone:
-            # Rule M1: the node has our cluster id, and our log may be lagging. If it is a voter we must hear
-            # it, or we could keep it from ever being elected. The nodes that know it decide what it may do.
+            # Accept a node that is missing from our configuration, because our log may be lagging (rule M1).
+            # If the node is a voter, refusing it could keep it from ever being elected. Checking its store id
+            # is left to the members that have it in their configuration.
             if len(self._replica.identities) < IDENTITIES_MAX:
                 self._replica.identities[node] = (store_id, client_address)
             return None
@@ -230,7 +236,7 @@ class Admission:
         meta = self._directory.meta
         met = meta.met.get(node)
         if met is None:
-            # Make this durable before we reply that we never met another directory under this id.
+            # Record the store id durably before telling the node that we never saw another one for its id.
             self._write_meta(msgspec.structs.replace(meta, met={**meta.met, node: store_id}))
         elif met != store_id:
             return (
@@ -257,21 +263,21 @@ class Admission:
         node.eligible = True
 
     def _known_by_the_log(self) -> bool:
-        """Tell whether this node joined later and the log has bound its directory.
+        """Tell whether this node joined an existing cluster and the configuration records its store id.
 
-        Its id was never used before, and no learner is promoted before it is bound, so no other directory has
-        ever voted under this id.
+        Such a node may vote. Its id was never used before, and a learner is promoted only after its store id
+        is recorded, so no other data directory can have voted under this id.
         """
         meta = self._directory.meta
         member = self._replica.node.configuration.member(meta.node_id)
         return meta.joined and member is not None and member.store_id == meta.store_id
 
     def _confirmed_by_all(self) -> bool:
-        """Tell whether all other initial members have said that they never met another directory of ours."""
+        """Tell whether every other initial member has seen no other store id for this node's id."""
         node, meta = self._replica.node, self._directory.meta
         others = {member for member in node.configuration.voters if member != node.id}
         return not meta.joined and others <= self._confirmed
 
 
 def _ignore(_: NodeId) -> None:
-    """Do nothing; the default callback until the connections exist."""
+    """Do nothing; the default for `on_doubt` until `Peers` sets it."""

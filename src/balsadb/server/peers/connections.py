@@ -1,8 +1,8 @@
 """Connections between the servers of a cluster.
 
-Each node dials every other one and sends over its own connection; what the other sends comes over the
-connection that the other dialled. So a connection has one direction, and the loss of the one that carries
-the leader's messages says at once that the leader's process is gone (rule M3).
+Each node dials every other node, and sends messages only over the connections that it dialled. So two nodes
+share two connections, one per direction. When the connection from the leader closes, a follower concludes at
+once that the leader's process is gone (rule M3).
 
 Sending never blocks: when a connection is down or full, messages are dropped, because Raft and the origins of
 proposals retransmit what is needed (rule B1). Receiving never stops.
@@ -43,34 +43,35 @@ from balsadb.wire.handshake import STATE
 from balsadb.wire.transfer import Transfer
 
 OUTBOX_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Unsent bytes to one peer; past it messages to it are dropped."""
+"""Limit on the unsent bytes for one peer. Beyond it, further messages to that peer are dropped."""
 UNAUTHENTICATED_MAX: Final = 32
 """Inbound connections allowed beyond two per peer.
 
-At the limit the oldest one without a hello is closed, or else the newest: unauthenticated connections must
-neither exhaust descriptors nor lock out members.
+At the limit the oldest connection without a completed handshake is closed; if there is none, the newest
+connection is. Unauthenticated connections must neither exhaust descriptors nor lock out members.
 """
 BACKLOG: Final = 128
-"""Connections waiting to be accepted."""
+"""The listen backlog of the peer port."""
 CONNECT_SECONDS_MAX: Final = 2.0
-"""Connect timeout. Starting over is faster than the kernel's exponential backoff."""
+"""Connect timeout. A new attempt reaches a recovered peer sooner than the kernel's exponential backoff
+would."""
 UNACKNOWLEDGED_MS_MAX: Final = 2_000
 """A connection is closed and reopened when sent data stays unacknowledged for this long."""
 HELLO_SECONDS_MAX: Final = 5.0
 """A connection without a finished handshake is closed after this."""
 REDIAL_SECONDS_MIN: Final = 0.02
 REDIAL_SECONDS_MAX: Final = 0.25
-"""Backoff between attempts to reach a peer; doubles from the minimum to the maximum."""
+"""Maximum pause between attempts to reach a peer. The pause doubles, starting from `REDIAL_SECONDS_MIN`."""
 REFUSED_SECONDS: Final = 1.0
-"""Pause after a peer has refused us."""
+"""Pause before dialling again after a peer has refused the handshake."""
 FAREWELL_SECONDS: Final = 2.0
-"""How long the links to a removed node stay, so that it hears that it was removed."""
+"""How long the connections to a removed node stay open, so that the node learns of its removal."""
 GROUP: Final = 0
-"""The only Raft group for now; every frame names one."""
+"""The Raft group id that every frame carries. There is only one group."""
 
 
 class _Outbound(asyncio.Protocol):
-    """A connection that we dialled: hello out, welcome in, then messages out."""
+    """A connection that this node dialled. It sends `Hello`, receives `Welcome`, then only sends messages."""
 
     def __init__(self, hello: Hello, trust: PeerTrust) -> None:
         self._introduction = Introduction(trust, hello)
@@ -113,13 +114,14 @@ class _Outbound(asyncio.Protocol):
             # With TLS 1.3, a rejected client certificate only shows when the connection closes.
             broken = exc if isinstance(exc, ssl.SSLError) else None
             self.answer.set_exception(broken or ConnectionResetError("closed before an answer"))
-            self.answer.exception()  # mark it as retrieved, since the dialler may never await it
+            # Mark the exception as retrieved, or asyncio logs it if `answer` is never awaited.
+            self.answer.exception()
         if not self.closed.done():
             self.closed.set_result(None)
 
 
 class _Inbound(asyncio.Protocol):
-    """A connection that a peer dialled: hello in, welcome out, then messages in."""
+    """A connection that a peer dialled. It receives `Hello`, sends `Welcome`, then only receives messages."""
 
     def __init__(self, peers: Peers) -> None:
         self._peers = peers
@@ -134,7 +136,7 @@ class _Inbound(asyncio.Protocol):
 
     @property
     def greeted(self) -> bool:
-        """True when a member is at the other end, as far as its hello says."""
+        """True once this node has accepted the peer's `Hello`."""
         return bool(self.node) or self._inbox is not None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -179,7 +181,8 @@ class _Inbound(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         if hello.purpose == STATE:
-            # A snapshot connection; losing it says nothing about the leader's process.
+            # `self.node` stays 0 for a snapshot connection, so that closing it does not count as losing the
+            # peer.
             self._inbox = Inbox(self._peers.receiver, self.transport)
             self._decoder.expect_transfer()
             return
@@ -224,7 +227,7 @@ class Peers:
         self._links: dict[NodeId, asyncio.Transport] = {}
         self._diallers: dict[NodeId, asyncio.Task[None]] = {}
         self._nudges: dict[NodeId, asyncio.Event] = {}
-        """Set to dial a node now instead of after a pause."""
+        """One event per node. Setting it ends the pause before the next attempt to dial that node."""
         self._server: asyncio.Server | TlsListener | None = None
         self._stopping = False
         self._alone = False
@@ -251,7 +254,7 @@ class Peers:
     def follow(self, *, alone: bool = False) -> None:
         """Dial new members, and disconnect removed ones after a grace period.
 
-        `alone`: this node itself was removed, and dials none.
+        `alone` means that this node itself was removed, and disconnects from all members.
         """
         if self._server is None or self._stopping:
             return
@@ -266,12 +269,13 @@ class Peers:
     def called_by(self, hello: Hello) -> None:
         """Note an inbound hello, and dial that node back at once.
 
-        A node whose log lags does not know every member yet, and must answer all the same (rule M1).
+        The caller's address is taken from the `Hello` if it is unknown: this node's log may lag behind the
+        entry that added the caller, and this node must be able to reply anyway (rule M1).
         """
         node = hello.node_id
         if self._book.called(node, hello.peer_address):
             self.follow(alone=self._alone)
-        # The dialling task may not have started yet, and must not miss this wake-up.
+        # Create the event if necessary, so that a dial task that has not started yet still sees it.
         self._nudges.setdefault(node, asyncio.Event()).set()
 
     def _let_go(self, node: NodeId) -> None:
@@ -299,13 +303,13 @@ class Peers:
                 transport.abort()
 
     def replace(self, newest: _Inbound) -> None:
-        """Close earlier connections from the same node, which may be half-open."""
+        """Close the earlier inbound connections from the node of `newest`; they may be half-open."""
         for other in list(self.inbound):
             if other is not newest and other.node == newest.node and other.transport is not None:
                 other.transport.abort()
 
     def _renew(self, node: NodeId) -> None:
-        """Reconnect to a node, because another process has connected under its id."""
+        """Reconnect to a node to see which process answers, because a second process has used its id."""
         link = self._links.get(node)
         if link is not None:
             link.abort()
@@ -318,9 +322,9 @@ class Peers:
                 victim.transport.abort()
 
     def send(self, target: NodeId, messages: list[Message]) -> None:
-        """Send messages in one frame, or drop them when the peer is away or slow (rule B1)."""
+        """Send messages in one frame, or drop them if the peer is disconnected or slow (rule B1)."""
         link = self._links.get(target)
-        # A link stays in the table for a moment after it broke, and writing to it then raises.
+        # A broken connection stays in `_links` for a moment, and writing to it would raise.
         if link is None or link.is_closing() or link.get_write_buffer_size() > OUTBOX_BYTES_MAX:
             self.dropped_messages += len(messages)
             return
@@ -335,14 +339,14 @@ class Peers:
     # ----------------------------------------------------------------- dialling
 
     async def _dial(self, node: NodeId) -> None:
-        """Keep one connection to `node` for as long as this node lives."""
+        """Keep an outbound connection to `node` open, reconnecting whenever it fails."""
         pause = REDIAL_SECONDS_MIN
         last_reason: str | None = None
         nudge = self._nudges.setdefault(node, asyncio.Event())
         me, known = self.driver.replica.node.id, self.driver.replica.node.configuration
         if me not in known.everyone() and me not in known.removed:
-            await nudge.wait()  # a new node is admitted only once it was added; then the others dial it
-        while not self._stopping:  # also when something failed while this task was cancelled
+            await nudge.wait()  # a joining node waits until the peer has learned of it and dials it
+        while not self._stopping:  # the flag ends the task even if an error has masked its cancellation
             nudge.clear()
             try:
                 reason = await self._connect(node)
@@ -362,7 +366,7 @@ class Peers:
                     REFUSED_SECONDS if isinstance(error, Untrusted) else min(pause * 2, REDIAL_SECONDS_MAX)
                 )
             except (OSError, TimeoutError):
-                # Expected while the peer is down, so not logged for every attempt.
+                # Connection errors are expected while the peer is down, so they are not logged.
                 reason = last_reason
                 pause = min(pause * 2, REDIAL_SECONDS_MAX)
             except Exception as error:  # this task must survive, or the peer is never dialled again
@@ -371,7 +375,7 @@ class Peers:
             if reason and reason != last_reason:
                 event_log.say("peer-unusable", "warning", peer=node, message=reason)
             last_reason = reason
-            # Not `asyncio.wait_for`: it swallows a cancellation when the nudge comes at the same time.
+            # Avoid `asyncio.wait_for`: it swallows a cancellation if the event is set at the same time.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await nudge.wait()
@@ -380,9 +384,9 @@ class Peers:
         return format_address(*self._addresses[node]) if node in self._addresses else f"node {node}'s address"
 
     async def _connect(self, node: NodeId) -> str | None:
-        """Connect, greet, and stay until the connection closes. Returns why it can't be used, or None."""
+        """Connect, shake hands and wait until the connection closes. Return why it was refused, or None."""
         if node not in self._addresses:
-            return None  # it was removed a moment ago
+            return None  # the node has just been removed
         loop = asyncio.get_running_loop()
         host, port = self._addresses[node]
         hello = self.admission.hello(node)

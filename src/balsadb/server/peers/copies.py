@@ -7,8 +7,8 @@ Another process that connects under the same node id is a duplicate if
     its boot counter is not greater than that of the genuine process; or
     its boot counter is greater, but the genuine process still answers when it is dialled again
 
-A certain duplicate is refused and exits. A restarted node is admitted promptly, even before the exit of its
-previous process has been noticed.
+A process that is found to be a duplicate is refused and exits. A restarted node is admitted promptly, even
+before the exit of its previous process has been noticed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Verdict(Enum):
 
     NODE = 1
     UNSURE = 2
-    """Undecided until the previously reached process has been dialled again."""
+    """The process may be a restart or a duplicate. Dialling the node's address again will tell."""
     COPY = 3
 
 
@@ -45,7 +45,7 @@ class _Process(msgspec.Struct):
 
 
 class Copies:
-    """Tracks which process runs each other node, to detect duplicates."""
+    """Tracks the process id and boot counter of every other node, to detect duplicate processes."""
 
     def __init__(self) -> None:
         self._reached: dict[NodeId, _Process] = {}
@@ -55,7 +55,7 @@ class Copies:
     def reached(self, node: NodeId, welcome: Welcome) -> None:
         """Record the process that answers at a node's address.
 
-        Versions that send no process id are exempt from the check.
+        Nothing is recorded for older releases, which send no process id, so their duplicates go undetected.
         """
         if welcome.process:
             before = self._reached.get(node)

@@ -1,9 +1,9 @@
 """How a new server finds its cluster and asks to be added.
 
-It has the client address of one server. As any client might, it asks there for the members, and, once it can
-be reached itself, to be added. Everything after that goes between the servers. Where clients need a password
-it logs in with its own, which is the same on all nodes; the file is read again each time, because a node
-keeps no password in memory.
+The new server knows the client address of one member (`--join`). Acting as an ordinary client, it asks there
+for the members and, once its own peer port is open, sends RAFT ADD. Everything after that uses peer
+connections. If clients need a password, the new server logs in with its own `--password-file`, which is the
+same on all nodes. It reads the file again for each login, because a node keeps no password in memory.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ FIND_SECONDS_MAX = 10.0
 ASK_SECONDS_MAX = 8.0
 """Timeout of one request; longer than a server needs to learn the outcome of a membership change."""
 CONNECT_SECONDS_MAX = 2.0
-"""The part of that timeout which connecting may take."""
+"""Connect timeout; it counts towards `ASK_SECONDS_MAX`."""
 PAUSE_SECONDS = 0.5
 REPLY_BYTES_MAX = 1024 * 1024
 
@@ -43,7 +43,7 @@ class Found(msgspec.Struct, frozen=True):
     configuration: Configuration
     """The members, as RAFT MEMBERS reports them, without the new node."""
     ever: tuple[NodeId, ...]
-    """All ids that are or were members: every origin of a payload is among them (rule P5)."""
+    """Ids of all current and former members, which are the possible origins of log entries (rule P5)."""
     servers: tuple[str, ...]
     """Client addresses of the members."""
     known: bool
@@ -53,7 +53,7 @@ class Found(msgspec.Struct, frozen=True):
 async def find(
     address: str, node: NodeId, password_file: str | None = None, tls: SSLContext | None = None
 ) -> Found:
-    """Ask the server at a client address for its cluster. Raises UsageError when there is none in time."""
+    """Ask the server at a client address for its cluster's members. Raises UsageError on a timeout."""
     await names.wait_for("--join", address)
     deadline = asyncio.get_running_loop().time() + FIND_SECONDS_MAX
     while True:
@@ -69,7 +69,7 @@ async def find(
 
 
 async def _check_plain(address: str) -> None:
-    """Raise UsageError when the server hangs up because it speaks TLS and this node does not."""
+    """Raise UsageError if the server at `address` requires TLS, for which this node is not configured."""
     if await asyncio.to_thread(is_spoken_at, *parse_address(address), CONNECT_SECONDS_MAX):
         raise UsageError(
             f"--join {address}: it speaks TLS; start this node with --tls-cert, --tls-key and --tls-ca, too"
@@ -114,10 +114,10 @@ async def ask_in(
     password_file: str | None = None,
     tls: SSLContext | None = None,
 ) -> None:
-    """Ask to be added, at one server after another, until this node finds itself among the members.
+    """Send RAFT ADD to one member after another, until this node is in the configuration.
 
-    First the node must authenticate to a peer (`introduce`): one that lacks their secret, or a certificate of
-    their CA, must not get on the list of members by a client's password alone.
+    First this node must authenticate on a member's peer port (`introduce`). Otherwise a client password would
+    be enough to add a member that lacks the peer secret or a peer certificate.
     """
     node = replica.node.id
     words = [b"RAFT", b"ADD", b"%d" % node, peer_address.encode(), client_address.encode()]
@@ -154,7 +154,10 @@ async def _problem_of(introduce: Callable[[], Awaitable[None]]) -> str:
 async def ask(
     address: str, words: Sequence[bytes], password_file: str | None, tls: SSLContext | None
 ) -> Reply:
-    """Ask another node as a client does. Raises OSError, ProtocolError, TimeoutError, UsageError."""
+    """Send one command to another node's client port, and return the reply.
+
+    Raises OSError, ProtocolError, TimeoutError or UsageError.
+    """
     host, port = parse_address(address)
     options: dict[str, Any] = {} if tls is None else {"ssl": tls, "server_hostname": host}
     async with asyncio.timeout(ASK_SECONDS_MAX):
@@ -207,7 +210,7 @@ def _why(error: Exception) -> str:
 
 
 def fields(reply: Any) -> dict[Any, Any]:
-    """Read a map, which RESP2 writes as a flat list."""
+    """Convert a map reply to a dict. In RESP2 a map arrives as a flat list of keys and values."""
     if isinstance(reply, ErrorReply):
         raise ProtocolError(_text(reply.text))
     if isinstance(reply, MapReply):

@@ -22,11 +22,12 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_ip_address, is_loopback, parse_address
 
 LOOKUP_SECONDS_MAX = 2.0
-"""How long an attempt waits for a lookup. The lookup continues, and the next attempt joins it."""
+"""How long a connection attempt waits for a DNS lookup. After a timeout the lookup continues, and the next
+attempt waits for the same lookup."""
 ADDRESSES_MAX = 8
-"""Addresses of one name that are tried in one attempt."""
+"""Limit on the IP addresses of one host name that a connection attempt tries."""
 ADDRESS_SECONDS_MIN = 0.5
-"""Minimum connect timeout per address, however many addresses share the attempt's time."""
+"""Minimum connect timeout per IP address, when an attempt's timeout is divided among several addresses."""
 
 START_SECONDS_MAX = 60.0
 """How long startup waits for a configured name to resolve; DNS records of new pods may appear late."""
@@ -43,8 +44,9 @@ async def connect(
 ) -> Connected:
     """Try `attempt` on each address of `host`, and return the first successful result.
 
-    `seconds` are shared by the addresses, so that one that never answers does not keep the others from being
-    tried. Raises OSError: `socket.gaierror` when the name has no address now, else why the last one failed.
+    The timeout `seconds` is divided among the addresses, so that an unresponsive address does not keep the
+    others from being tried. Raises `socket.gaierror` if the name does not resolve, and otherwise the OSError
+    of the last address.
     """
     addresses = await find(host)
     share = max(seconds / len(addresses), ADDRESS_SECONDS_MIN)
@@ -53,7 +55,7 @@ async def connect(
         try:
             async with asyncio.timeout(share):
                 return await attempt(address, port)
-        except OSError as error:  # a TimeoutError is one
+        except OSError as error:  # includes TimeoutError
             failure = error
     raise failure
 
@@ -61,7 +63,7 @@ async def connect(
 async def wait_for(flag: str, address: str) -> list[str]:
     """Wait until a configured host name resolves, and return its addresses.
 
-    Raises UsageError when it has none in time.
+    Raises UsageError if the name does not resolve within `START_SECONDS_MAX`.
     """
     host, _ = parse_address(address)
     deadline = asyncio.get_running_loop().time() + START_SECONDS_MAX
@@ -88,12 +90,13 @@ async def wait_for_own(flag: str, address: str) -> None:
 
 
 async def find(host: str) -> list[str]:
-    """Return the addresses of a host as they are now. Raises `socket.gaierror` when there is none in time."""
+    """Resolve a host name to its IP addresses. Raises `socket.gaierror` on failure or timeout."""
     if is_ip_address(host):
         return [host]
     try:
         async with asyncio.timeout(LOOKUP_SECONDS_MAX):
-            # Attempts may share the lookup. Its future is already running, so one timeout can't cancel it.
+            # Several attempts may wait for this lookup. A timeout here can't cancel it for the others,
+            # because its future is already marked as running.
             return await asyncio.wrap_future(_look_up(host))
     except TimeoutError:
         raise socket.gaierror(socket.EAI_AGAIN, "no name server answers in time") from None
@@ -106,7 +109,7 @@ def _look_up(host: str) -> Future[list[str]]:
         if lookup is None:
             lookup = _under_way[host] = Future()
             lookup.set_running_or_notify_cancel()
-            # Not a worker thread of the loop: the end of the process must not wait for a name server.
+            # Use a daemon thread instead of the loop's executor, so that process exit does not wait for DNS.
             threading.Thread(target=_ask, args=(host, lookup), name=f"look-up-{host}", daemon=True).start()
     return lookup
 
@@ -121,7 +124,7 @@ def _ask(host: str, lookup: Future[list[str]]) -> None:
         failure = error
     except Exception as error:  # an invalid name, such as a label of more than 63 characters
         failure = socket.gaierror(socket.EAI_NONAME, str(error))
-    # Later callers start a new lookup, since this result may be as old as the start of this one.
+    # Remove the finished lookup first, so that later callers start a new one and get no stale result.
     with _lock:
         del _under_way[host]
     if failure is None:

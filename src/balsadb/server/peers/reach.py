@@ -1,7 +1,7 @@
 """When this node last saw each other member.
 
-A leader hears every member several times a second. Any other node hears the leader; of the rest it only knows
-whether it is connected to them.
+A leader gets messages from every member several times a second. A follower gets messages only from the
+leader, so it counts any other member as seen while it has a connection to that member.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Reach:
         self._seen: dict[NodeId, Millis] = {}
 
     def look(self, now_ms: Millis) -> None:
-        """Note the connected nodes. `now_ms` is monotonic."""
+        """Update the last-seen time of every connected member. `now_ms` is monotonic."""
         ages = self._ages()
         connected = self._connected()
         everyone = self._core.configuration.everyone()
@@ -36,7 +36,7 @@ class Reach:
             del self._seen[node]
 
     def silent_ms(self, now_ms: Millis) -> dict[NodeId, Millis | None]:
-        """Return the time since each other member was last seen; None if not since startup."""
+        """Return the time since each other member was last seen; None for one not seen since startup."""
         self.look(now_ms)
         return {
             node: max(0, now_ms - self._seen[node]) if node in self._seen else None

@@ -1,8 +1,9 @@
 """Snapshot transfers to and from nodes that need compacted entries or a repair (rules C4, C5, S10).
 
 A transfer has its own connection, so that heartbeats never queue behind it. It is throttled: after each chunk
-the sender sleeps for as long as the chunk took. After a broken connection it resumes where it stopped. The
-snapshot consists of hard links, and is kept until it is superseded or has been unused for a while.
+the sender sleeps for as long as sending the chunk took. After a broken connection the transfer resumes where
+it stopped. The snapshot consists of hard links, and is kept until it is superseded or has been unused for a
+while.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from balsadb.wire.frame import FrameDecoder, encode_transfer
 from balsadb.wire.transfer import Chunk, Installed, Offer, Resume, Transfer
 
 ATTEMPTS = 5
-"""Connections that are tried before a transfer counts as failed; Raft then asks for another one."""
+"""Connection attempts before a transfer counts as failed. Raft then asks for a new transfer."""
 PAUSE_SECONDS = 0.5
 """Pause between connection attempts."""
 STEP_SECONDS_MAX = 10.0
@@ -35,7 +36,7 @@ STEP_SECONDS_MAX = 10.0
 RECEIVE_SECONDS_MAX = 30.0
 """A receiver gives the connection up after waiting this long for the next frame."""
 INSTALL_SECONDS_MAX = 300.0
-"""Time that a receiver has for checking and installing what it got."""
+"""How long the sender waits, after the last chunk, for the receiver to verify and install the snapshot."""
 REST_SECONDS_MAX = 0.1
 """Longest throttling pause after a chunk."""
 READ_BYTES = 64 * 1024
@@ -99,7 +100,8 @@ class SnapshotSender:
         self._copy: Outgoing | None = None
         """The newest snapshot."""
         self._copied: StateStore | None = None
-        """The store that `_copy` was taken from. A store that has since been replaced may have diverged."""
+        """The RocksDB store that `_copy` was taken from. If that store has since been replaced, `_copy` may
+        hold a diverged state and is not sent again."""
         self._copies: dict[NodeId, Outgoing] = {}
         """The snapshot that each follower is being sent."""
         self._copying = asyncio.Lock()
@@ -108,9 +110,9 @@ class SnapshotSender:
     def send(self, follower: NodeId, least: Index) -> None:
         """Start sending a snapshot to a follower; the replica is notified when the transfer ends.
 
-        The snapshot's index must be at least `least`. The local state is already that recent.
+        `least` is the minimum log index of the snapshot. This node's state has already reached that index.
         """
-        if follower not in self._members:  # it was removed a moment ago
+        if follower not in self._members:  # the follower has just been removed
             self._driver.replica.snapshot_ended(follower, 0)
             return
         if follower not in self._tasks:
@@ -155,7 +157,8 @@ class SnapshotSender:
             event_log.say("state-not-sent", "error", peer=follower, message=str(error))
         finally:
             # Always report the end, or Raft would wait forever and the log would never be compacted.
-            self._tasks.pop(follower, None)  # first: Raft may ask for another transfer at once
+            # Before notifying the replica, which may ask for a new transfer at once.
+            self._tasks.pop(follower, None)
             self.progress.pop(follower, None)
             self._let_go(self._copies.pop(follower, None))
             self._driver.replica.snapshot_ended(follower, index)
@@ -163,7 +166,7 @@ class SnapshotSender:
             self._forget_later()
 
     async def _current_copy(self, follower: NodeId, least: Index) -> Outgoing:
-        """Return a snapshot from which the log continues, and pin the log after it (rule C5)."""
+        """Return a snapshot whose following entries are still in the log, and retain them (rule C5)."""
         replica = self._driver.replica
         async with self._copying:
             copy = self._copy
@@ -172,7 +175,8 @@ class SnapshotSender:
                 self._copy, self._copied = None, self._checkpoints.store
                 self._let_go(copy)
                 index = replica.snapshot_index
-                # The snapshot is at least as new as the last durable checkpoint, which the log still reaches.
+                # Stop log compaction before taking the snapshot. The snapshot will include at least the last
+                # durable checkpoint, and the log still has all entries after that checkpoint.
                 replica.sending(follower, index, 0)
                 copy = self._copy = await asyncio.to_thread(self._make_copy, self._checkpoints.store, index)
             replica.sending(follower, copy.offer.index, copy.offer.length)
@@ -180,7 +184,7 @@ class SnapshotSender:
             return copy
 
     def _let_go(self, copy: Outgoing | None) -> None:
-        """Remove a superseded snapshot, unless another follower is still being sent it."""
+        """Delete a superseded snapshot, unless it is still being sent to another follower."""
         if copy is not None and copy not in (self._copy, *self._copies.values()):
             self._loop.run_in_executor(None, copy.remove)
 
@@ -195,7 +199,7 @@ class SnapshotSender:
             self._loop.run_in_executor(None, copy.remove)
 
     async def _attempt(self, follower: NodeId, copy: Outgoing) -> Index:
-        """Send the missing chunks over one connection; return the index from which the follower continues."""
+        """Send the missing chunks over one connection; return the log index that the follower has reached."""
         async with self._call(follower) as line:
             await line.send(copy.offer)
             answer = await line.receive(STEP_SECONDS_MAX)
@@ -248,7 +252,8 @@ class SnapshotReceiver:
         self._incoming: Incoming | None = None
         self._owner: Inbox | None = None
         self._files = asyncio.Lock()
-        """Held while a thread works on the received files; an abandoned transfer may still be writing."""
+        """Held while a thread works on the received files. A new transfer must wait for it, because the
+        thread of an abandoned transfer may still be writing."""
         self._installing = False
 
     @property
@@ -261,7 +266,10 @@ class SnapshotReceiver:
         return sum(file.length for file in files[: place.file]) + place.offset, incoming.offer.length
 
     async def begin(self, owner: Inbox, offer: Offer) -> Transfer:
-        """Answer an offer, and abort any transfer on an older connection."""
+        """Reply to a snapshot offer with the position to resume from, and abort any earlier transfer.
+
+        If this node does not need the snapshot, the reply is `Installed` with its applied index.
+        """
         if self._has(offer):
             return Installed(self._driver.replica.machine.applied_index)
         self._check_use(offer)
@@ -323,17 +331,17 @@ class SnapshotReceiver:
         return Installed(offer.index)
 
     def _has(self, offer: Offer) -> bool:
-        """Tell whether this node has applied as much, and has no other reason to replace its state."""
+        """Tell whether the offered snapshot is unnecessary: its index is applied and no repair is due."""
         replica = self._driver.replica
         return offer.index <= replica.machine.applied_index and not replica.node.core.wanted_index
 
     def _check_use(self, offer: Offer) -> None:
-        """Refuse a snapshot that is older than the start of the local log; this node needs a newer one."""
+        """Raise ProtocolError if the offered snapshot is too old to repair this node or continue its log."""
         if not self._driver.replica.node.core.wants(offer.index):
             raise ProtocolError("the snapshot is older than the beginning of the log")
 
     def _of(self, owner: Inbox) -> Incoming:
-        """Return this connection's transfer. Raises ProtocolError if another one has superseded it."""
+        """Return the transfer of the connection `owner`. Raises ProtocolError if a newer one replaced it."""
         if self._owner is not owner or self._incoming is None:
             raise ProtocolError("another transfer has begun")
         return self._incoming
@@ -347,20 +355,20 @@ class SnapshotReceiver:
         return old
 
     def left(self, owner: Inbox) -> None:
-        """Note the end of a connection."""
+        """Forget the current transfer if it belongs to `owner`, whose connection has ended."""
         if self._owner is owner:
             self._owner = self._incoming = None
 
 
 def _read(store: StateStore) -> tuple[StateMetadata, Sessions]:
-    """Load the metadata and all sessions, which is slow when there are many sessions."""
+    """Load a state's metadata and all its client sessions, which is slow when there are many."""
     metadata = store.metadata
     assert metadata is not None
     return metadata, load_sessions(store, metadata)
 
 
 class Inbox:
-    """The receiving end of one transfer: frames in, handled one after another, answers out."""
+    """The receiving end of one transfer's connection. Handles its frames in order and sends the replies."""
 
     FRAMES_MAX = 8
     """Maximum number of queued frames; beyond it, reading from the connection is paused."""

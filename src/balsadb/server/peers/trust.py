@@ -1,13 +1,13 @@
 """Mutual authentication of the servers of a cluster.
 
-Two ways, each sufficient, and both together if both are set up:
+There are two methods. Either is sufficient; if both are configured, a peer must pass both:
 
 * **Certificates** (TLS both ways). Every node presents one signed by the cluster's own CA. It must name the
   node of the hello, as the URI `balsadb://node/3` among its subject's alternative names.
 * **A shared secret**, which both prove to know without revealing it (`wire/proof.py`).
 
-Whether that node is a member is then for `admission.py` to say: a node that was removed is refused whatever
-it can prove, and its id never comes back. So removing a node is also how its key is revoked.
+`admission.py` then decides whether the authenticated node is a member. A removed node is refused even with
+valid credentials, and its id is never reused. So removing a node also revokes its certificate.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ class Untrusted(ProtocolError):
 
 
 class Secrets:
-    """The shared secret file, with one secret per line. The first is used; all are accepted.
+    """The file of shared secrets, one per line. This node authenticates with the first, and accepts all.
 
     This allows rotation without downtime: add the new secret after the old one on every node, then move it to
     the top on every node, then remove the old one.
     """
 
     def __init__(self, path: str) -> None:
-        """Raises UsageError when the file can't be used."""
+        """Read the secrets from `path`. Raises UsageError if the file is unreadable or invalid."""
         self._secrets: Reloaded[tuple[bytes, ...]] = Reloaded(
             [path],
             lambda: _read_secrets(path),
@@ -91,7 +91,8 @@ def _read_secrets(path: str) -> tuple[bytes, ...]:
             f"{what} {path}: a secret has fewer than {SECRET_BYTES_MIN} characters; "
             "make one with: openssl rand -hex 32"
         )
-    # Earlier releases treat a byte-order mark as part of the secret, and accept only that form.
+    # If the file starts with a byte-order mark, keep it in the first secret: earlier releases treat the mark
+    # as part of the secret, and accept only that form.
     return (MARK + found[0], *found[1:]) if data.startswith(MARK) else found
 
 
@@ -105,14 +106,14 @@ class PeerTrust:
     """The credentials that this node presents to other servers and requires of them."""
 
     def __init__(self, certificates: Certificates | None = None, secrets: Secrets | None = None) -> None:
-        """With neither, every hello is accepted; that is meant for loopback and closed networks."""
+        """Without `certificates` and `secrets`, peers are not authenticated: for private networks only."""
         self.certificates = certificates
         self.secrets = secrets
         self.refusals: Counter[str] = Counter()
         """Number of failed peer authentications, by cause: tls, identity or secret."""
 
     def calling(self) -> dict[str, Any]:
-        """Return what `create_connection` needs for TLS; nothing without it."""
+        """Return the TLS keyword arguments for `create_connection`; empty if peers don't use TLS."""
         if self.certificates is None:
             return {}
         return {
@@ -122,7 +123,7 @@ class PeerTrust:
         }
 
     def reload(self) -> None:
-        """Read all files again."""
+        """Reload the peer certificates and the shared secrets from their files."""
         for one in (self.certificates, self.secrets):
             if one is not None:
                 one.reload()
@@ -133,7 +134,7 @@ class PeerTrust:
         event_log.say("peer-closed", "warning", message=sentence)
 
     def objection(self, node: NodeId, certificate: Certificate | None) -> str | None:
-        """Return why the certificate does not identify `node`; None if it does, or without TLS."""
+        """Return why the certificate does not identify `node`; None if it does or if peers don't use TLS."""
         if self.certificates is None or names_node(certificate, node):
             return None
         return f"the certificate names {names_in(certificate)}, and not {node_uri(node)}"
@@ -165,7 +166,7 @@ class Introduction:
         self.hello = hello
 
     def take(self, greeting: object) -> Proof | Welcome | Refused:
-        """Return the proof that must be sent, or the other side's final answer.
+        """Handle a frame from the listener; return the `Proof` to send next, or its `Welcome` or `Refused`.
 
         Raises Untrusted if the other side fails to authenticate, and ProtocolError on an unexpected frame.
         """
@@ -253,5 +254,5 @@ class Reception:
 
 
 def certificate_of(transport: asyncio.BaseTransport | asyncio.StreamWriter) -> Mapping[str, Any] | None:
-    """Return what the other side's certificate says; None without TLS."""
+    """Return the other side's decoded TLS certificate; None without TLS."""
     return transport.get_extra_info("peercert")  # type: ignore[no-any-return]

@@ -1,7 +1,8 @@
 """Writing checkpoints: built on the event loop in slices, made durable by a worker thread (rule C1).
 
-A slice takes well below a millisecond. It is done right after a turn, when the node waits for the disk and
-for other nodes anyway, so it delays no client. The thread waits for the disk, mostly without the GIL.
+A slice is a piece of that work that takes well below a millisecond. It runs right after a turn, while the
+node waits for the disk and for other nodes anyway, so it delays no client. The worker thread then waits for
+the disk, mostly without holding the GIL.
 """
 
 from __future__ import annotations
@@ -25,22 +26,23 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
 
 REST_SECONDS: Final = 0.0015
-"""Minimum time between two slices; halved when the next checkpoint is near.
+"""Minimum pause between two slices of checkpoint work; halved when the next checkpoint is almost due.
 
 All nodes checkpoint at almost the same entry, and without pauses the p99 latency doubles.
 """
 PATIENCE_SECONDS: Final = 0.004
-"""How long a slice waits for the end of a turn; halved when the next checkpoint is near.
+"""How long a slice of checkpoint work waits for a turn to end before it runs anyway; halved when the next
+checkpoint is almost due.
 
-At any other moment it delays requests that just arrived, which raises the p99 latency by a third.
+A slice that does not follow a turn delays newly arrived requests, which raises the p99 latency by a third.
 """
 KEYS_A_SLICE: Final = 32
-"""Backpressure: while checkpoints queue up, one slice runs per this many changed keys.
+"""Backpressure: while checkpoints queue up, one slice of checkpoint work runs per this many changed keys.
 
 Clients then wait a little in each turn, instead of stalling when the queue is full.
 """
 SLICES_MAX: Final = 64
-"""Maximum number of slices in one step."""
+"""Limit on the slices of checkpoint work in one call of `_step`."""
 
 
 class CheckpointWriter:
@@ -56,9 +58,9 @@ class CheckpointWriter:
         wake: Callable[[], None],
         seconds: Callable[[], float] = perf_counter,
     ) -> None:
-        """`tail_bytes` of the log are kept for slightly lagging followers; `seconds` is a clock."""
+        """The last `tail_bytes` of the log are kept for lagging followers. `seconds` returns the time."""
         self.store = store
-        """Replaced when a snapshot is installed; no checkpoint is in progress then."""
+        """The RocksDB store. It is replaced when a snapshot is installed, but never during a checkpoint."""
         self.written = 0
         """Checkpoints written so far."""
         self.written_bytes = 0
@@ -68,7 +70,7 @@ class CheckpointWriter:
         self.took = Histogram()
         """Duration of each checkpoint, from its first slice until it was on disk."""
         self._checkpoint_began = 0.0
-        """When work on the oldest queued checkpoint began; 0 if it has not."""
+        """When work on the oldest queued checkpoint began; 0 if that work has not begun."""
         self._replica = replica
         self._wal = wal
         self._tail_bytes = tail_bytes
@@ -77,18 +79,18 @@ class CheckpointWriter:
         self._seconds = seconds
         self._queue: deque[Checkpoint] = deque()
         self._write: Callable[[], int] | None = None
-        """Writes the batch that `_slices` fill."""
+        """Writes the RocksDB write batch that `_slices` is filling."""
         self._slices: Iterator[None] | None = None
         self._stopped = False
         self._next: asyncio.Handle | None = None
         """The scheduled call of `_step`."""
         self._next_from = 0.0
-        """The earliest time at which `pause` may run that call ahead of schedule."""
+        """The earliest time at which `pause` may run the scheduled `_step` early."""
         self._working: asyncio.Future[int] | None = None
         """The worker thread's job for the oldest checkpoint."""
         self._collecting = False
         self._changed_keys = 0
-        """How many keys the next checkpoint had at the last step."""
+        """Number of keys in the delta at the last `_step`."""
 
     def add(self, checkpoints: Sequence[Checkpoint]) -> None:
         """Queue new checkpoints."""
@@ -98,10 +100,10 @@ class CheckpointWriter:
         self._go_on()
 
     def begin_anew(self) -> None:
-        """Clean up after all keys were flushed or replaced.
+        """Clean up after FLUSHALL, a rollback or a snapshot install has replaced all records in memory.
 
-        The old records must be freed. The new dicts are frozen, because the garbage collector would otherwise
-        traverse them as young objects once they hold a million records, which takes a second.
+        This schedules freeing the old records. It also calls `gc.freeze`: otherwise the garbage collector
+        would traverse the new dicts as young objects once they hold a million records, which takes a second.
         """
         if not leaves_garbage(self._loop):
             freeze_live_objects()
@@ -113,13 +115,13 @@ class CheckpointWriter:
         return len(self._queue)
 
     async def stop(self) -> None:
-        """Make no further checkpoint; one that is being written is finished."""
+        """Stop making checkpoints, and wait for a write that is in progress."""
         self._stopped = True
         if self._working is not None:
             await asyncio.wait([self._working])
 
     def pause(self) -> None:
-        """Run a pending slice now, while the node is waiting for the disk or for other nodes."""
+        """Run a scheduled slice of checkpoint work early, while the node waits for the disk or peers."""
         if self._next is not None and self._seconds() >= self._next_from:
             self._next.cancel()
             self._step()
@@ -141,7 +143,7 @@ class CheckpointWriter:
             self._next = self._loop.call_later(share * PATIENCE_SECONDS, self._step)
 
     def _step(self) -> None:
-        """Run the pending slices: trim the cache after the last checkpoint, or else build the oldest one."""
+        """Run slices of work: first trim the record cache, then build the oldest queued checkpoint."""
         self._next = None
         if self._stopped:
             return
@@ -160,7 +162,7 @@ class CheckpointWriter:
                     break
         except BalsaError as error:
             stop_process(str(error))
-        except Exception as error:  # RocksDB's, mostly: the disk is full
+        except Exception as error:  # usually from RocksDB, when the disk is full
             stop_process(f"the state can't be written: {error}")
         self._go_on()
 
@@ -170,7 +172,7 @@ class CheckpointWriter:
             if keys := store.key_count.uncounted(checkpoint):
                 self._work(partial(self.store.count_present, keys), partial(self._counted, checkpoint, keys))
             else:
-                state: Any = self.store  # the simulator has one with batches of its own
+                state: Any = self.store  # `Any`, because the simulator's store has its own batch type
                 batch: Batch = state.batch()
                 self._slices, self._write = checkpoint.build(batch), partial(state.write, batch)
         elif next(self._slices, checkpoint) is checkpoint:
@@ -193,7 +195,7 @@ class CheckpointWriter:
             if not self._stopped:
                 done(result)
         except Exception as error:
-            stop_process(str(error))  # rule W4: nothing is acknowledged after it
+            stop_process(str(error))  # rule W4: a node must acknowledge nothing after a disk error
 
     def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
         self._replica.machine.store.key_count.counted(checkpoint, keys, present)

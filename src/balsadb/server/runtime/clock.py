@@ -20,11 +20,11 @@ class Clock:
         return time.clock_gettime_ns(_MONOTONIC) // 1_000_000
 
     def wall_ms(self) -> int:
-        """Return milliseconds since the Unix epoch; only dates depend on it (rule S6)."""
+        """Return milliseconds since the Unix epoch. No timeout or relative TTL depends on it (rule S6)."""
         return time.time_ns() // 1_000_000
 
     def seconds(self) -> float:
-        """Return a time in seconds from which short durations are measured."""
+        """Return a high-resolution monotonic time in seconds, for measuring short durations."""
         return time.perf_counter()
 
     def wall_us(self) -> int:

@@ -1,4 +1,4 @@
-"""What a node has on its disk: its identity, the state and the log, checked before the node starts."""
+"""A node's data directory: opens and checks its identity (`META`), state and log before the node starts."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ class NodeData:
     """The open data directory of one node."""
 
     def __init__(self, config: ServeConfig, stack: contextlib.AsyncExitStack) -> None:
-        """Open the directory. `stack` closes all but the state store, which the checkpoint writer closes.
+        """Open the data directory. `stack` will close everything except the RocksDB store.
 
-        Raises DataError when it can't be trusted, and UsageError when it does not fit the configuration.
+        Raises DataError if the directory is damaged, and UsageError if it does not match the configuration.
         """
         _check_purpose(config)
         self._config = config
@@ -69,7 +69,7 @@ class NodeData:
         stack.callback(self.wal.close)
 
     def _check_boot(self) -> None:
-        """Refuse a `META` that is older than the state: its boot counter would be used twice (rule P2)."""
+        """Refuse a `META` file that is older than the state, as a boot counter would be reused (rule P2)."""
         origins = () if self._state is None else self._state.origins
         boot = next((boot for node, boot, _ in origins if node == self._config.id), 0)
         if boot >= self.directory.meta.boot:
@@ -77,23 +77,24 @@ class NodeData:
             raise DataError(path, None, later_start(boot, self.directory.meta.boot), OLD_META)
 
     def _check_state(self) -> None:
-        """Report a lost state, which must be fetched from other nodes; fail if there are none (rule W5)."""
+        """Warn if the state ends before the log begins; fail if no other node has a copy (rule W5)."""
         index = 0 if self._state is None else self._state.index
         if index >= self._recovered.first_index - 1:
             return
         problem = f"the state ends at entry {index} and the log begins at {self._recovered.first_index}"
-        if len(self._config.cluster) == 1 and not self.directory.meta.met:  # no node ever joined it
+        # A single-node cluster that no other node ever joined.
+        if len(self._config.cluster) == 1 and not self.directory.meta.met:
             raise DataError(self.states.path, None, problem, "Put the state back: no other node has it")
         event_log.say("state-lost", "warning", message=f"{problem}; fetching the state from the other nodes")
 
     def find_members(self) -> tuple[Configuration, tuple[NodeId, ...]] | None:
-        """Return the configuration before the first one in the log, and the members it may have had.
+        """Return the configuration that precedes the log, and the ids of all possible origins of its entries.
 
-        A joining node does not know the initial members. It uses the current ones, without itself, as a
-        placeholder that it never acts on: the log or a snapshot brings the real configuration. Until then any
+        A node that joined later does not know the initial members. As a placeholder it uses the current
+        members without itself, until the log or a snapshot brings the real configuration. Until then any
         former member may be the origin of an entry (rule P5).
 
-        None at the first start of a node that joins: nothing here names a member.
+        Return None at the first start of a joining node, whose data directory names no member yet.
         """
         config, state = self._config, self._state
         if config.cluster:
@@ -150,7 +151,7 @@ class NodeData:
 
 
 def _check_purpose(config: ServeConfig) -> None:
-    """Refuse to make a data directory for a node that belongs nowhere."""
+    """Refuse to create a data directory if neither `--cluster` nor `--join` is given."""
     if not (config.cluster or config.join or os.path.exists(os.path.join(config.data_dir, "META"))):
         raise UsageError(
             f"{config.data_dir} is new; say with --cluster which cluster begins, or with --join which one "

@@ -15,27 +15,31 @@ from balsadb.storage.state.rocksdb import files_max
 OTHER_FILES_MAX = 64
 """Descriptors reserved besides RocksDB's: for the WAL, log reads, standard streams and the event loop."""
 CLIENTS_WANTED = 10_000
-"""Clients at once, where the system allows as many open files."""
+"""Default number of concurrent clients, if the open file limit allows that many."""
 CLIENTS_MIN = 16
 """A node that can't accept this many clients refuses to start."""
 
 
 def raise_limit(clients: int = CLIENTS_WANTED) -> None:
-    """Let this process open the files that `clients` clients need, as far as the system permits.
+    """Raise the process's open file limit for `clients` clients, as far as the hard limit permits.
 
-    Many shells start with 1,024.
+    Many shells set a soft limit of only 1,024.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = max(2 * clients, CLIENTS_WANTED)
     if soft == resource.RLIM_INFINITY or soft >= files:
         return
     wanted = files if hard == resource.RLIM_INFINITY else min(hard, files)
-    with contextlib.suppress(OSError, ValueError):  # macOS permits less than it says; fewer clients then
+    # On macOS even a value below the hard limit may fail; the node then accepts fewer clients.
+    with contextlib.suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))
 
 
 def clients_max(others: int, wanted: int = CLIENTS_WANTED) -> int:
-    """Return the client limit, given `others` other connections. Raises UsageError if it is too low."""
+    """Return how many clients fit the open file limit, with `others` descriptors reserved for other ports.
+
+    Raises UsageError if that is too few.
+    """
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return wanted

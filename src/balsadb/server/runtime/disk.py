@@ -1,7 +1,7 @@
 """Making writes of the log durable while the event loop works.
 
-A thread writes and syncs, one write at a time. Linux could sync without one (`io_submit`), but other programs
-that need the CPUs can starve the kernel's workers for seconds.
+A thread writes and syncs the WAL, one write at a time. Linux could sync without a thread (`io_submit`), but
+that relies on kernel workers, which other CPU-heavy programs can starve for seconds.
 """
 
 from __future__ import annotations
@@ -20,16 +20,17 @@ from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.wal.log import WalWrite
 
 BEGIN_SECONDS_MAX = 0.0005
-"""How long the loop waits for a sync to begin. Not `Final`, so that tests reach it in compiled code, too."""
+"""How long the event loop waits for the sync thread to begin a sync. Not `Final`, so that tests can patch it
+even in compiled code."""
 STOP_SECONDS: Final = 10.0
-"""How long a stop waits for a write."""
+"""How long shutdown waits for the WAL write in flight."""
 
 
 class Log(Protocol):
     """A WAL as the drive loop uses it; see `storage.wal.log.Wal`."""
 
     def plan(self, batch: WriteBatch) -> WalWrite:
-        """Decide what bytes go where."""
+        """Encode a batch of Raft writes and assign its position in the WAL's files, without doing any I/O."""
         ...
 
     def complete(self, write: WalWrite) -> None:
@@ -37,7 +38,7 @@ class Log(Protocol):
         ...
 
     def read(self, first: Index, last: Index, bytes_max: int) -> list[Entry]:
-        """Read entries back."""
+        """Read the entries from `first` to `last` from disk, up to about `bytes_max` bytes."""
         ...
 
     @property
@@ -51,11 +52,11 @@ class Log(Protocol):
 
     @property
     def end_due(self) -> bool:
-        """Tell whether `note_end` has a new index to record."""
+        """Tell whether the WAL has grown since `note_end` last recorded its end."""
         ...
 
     def note_end(self, lost: Index = 0) -> None:
-        """Durably record the last index of the log."""
+        """Durably record where the WAL ends, so that a later loss of its tail is detected."""
         ...
 
     @property
@@ -88,7 +89,7 @@ class LogDisk:
         self._begun: SimpleQueue[None] = SimpleQueue()
         """Gets an item when the sync of the newest write has begun."""
         self._waited = True
-        """Whether the loop has already waited for that sync to begin."""
+        """Whether the event loop has already waited for the sync of the newest write to begin."""
         self._worker = threading.Thread(target=self._run, name="wal-sync", daemon=True)
 
     def start(self) -> None:
@@ -103,9 +104,9 @@ class LogDisk:
         self._queue.put(write)
 
     def let_begin(self) -> None:
-        """Wait a moment until the sync of the newest write has begun.
+        """Block briefly until the sync thread has begun to sync the newest write.
 
-        The thread needs the GIL until then, and would otherwise get it only when the loop is idle.
+        The thread needs the GIL to get that far, and would otherwise get it only when the event loop is idle.
         """
         if not self._waited and self._begun.empty():
             self._waited = True
@@ -134,5 +135,5 @@ class LogDisk:
 
 
 def _stop(error: object) -> NoReturn:
-    # Rule W4: what was written is in doubt, and no retry can make it certain again.
+    # After a failed write or sync the file's content is unknown, and a retry can't fix that (rule W4).
     stop_process(f"the write-ahead log can't be written: {error}")

@@ -1,9 +1,9 @@
 """The drive loop: the only place where clients, peers, disk and time meet.
 
-Whatever happens (a client's bytes, a peer's frame, a finished sync, a tick) is given to the replica at
-once and wakes the driver. The driver then runs one *turn* at the end of the event loop's round: the
-replica decides, and the driver does what it decided. So everything that arrived in one round shares one
-payload, one write, one frame per peer and one write per client.
+Every event (client input, a peer's frame, a finished sync, a tick) is passed to the replica at once and wakes
+the driver. At the end of that iteration of the event loop, the driver runs one *turn*: the replica returns
+its effects, and the driver performs them. So everything that arrived in one iteration shares one payload, one
+WAL write, one frame per peer and one socket write per client.
 """
 
 from __future__ import annotations
@@ -36,16 +36,17 @@ from balsadb.storage.wal.log import WalWrite
 TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""
 END_TICKS: Final = 20
-"""Ticks between two durable records of the log's last index."""
+"""Interval, in ticks, at which the end of the WAL is recorded durably, so that a lost tail is detected."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries read back from the WAL at a time (rule B2)."""
 
 
 READ_SECONDS_MAX: Final = 0.0002
 READ_KEY_SECONDS_MAX: Final = 0.00003
-"""Time budget of a prefetch on the event loop, fixed and per key. A slower one missed the page cache."""
+"""A prefetch on the event loop may take `READ_SECONDS_MAX`, plus this much per key. A slower prefetch is
+assumed to have missed the OS page cache."""
 READ_BACKOFF_FACTOR: Final = 30
-"""After a slow prefetch, a thread does the reads for this multiple of its duration.
+"""After a slow prefetch, later prefetches run in a thread for this many times as long as the slow one took.
 
 This bounds the share of time for which the loop blocks on the disk.
 """
@@ -63,12 +64,12 @@ class Clocks(Protocol):
         ...
 
     def seconds(self) -> float:
-        """Return a time from which short durations are measured."""
+        """Return a high-resolution monotonic time in seconds, for measuring short durations."""
         ...
 
 
 class Disk(Protocol):
-    """What makes writes of the log durable, one at a time (`server.runtime.disk`)."""
+    """Writes and syncs the WAL in the background, one write at a time (`server.runtime.disk`)."""
 
     def start(self) -> None:
         """Start accepting writes."""
@@ -79,7 +80,7 @@ class Disk(Protocol):
         ...
 
     def let_begin(self) -> None:
-        """Wait a moment until the disk has the newest write, so that it syncs while the loop works."""
+        """Block briefly until the newest write's sync has begun, so that it overlaps with the next turn."""
         ...
 
     async def stop(self) -> None:
@@ -88,7 +89,7 @@ class Disk(Protocol):
 
 
 class Sender(Protocol):
-    """Where messages for other nodes go."""
+    """Sends Raft messages to other nodes."""
 
     def send(self, target: NodeId, messages: list[Message]) -> None:
         """Send messages to a node, or drop them when they can't be sent (rule B1)."""
@@ -96,7 +97,7 @@ class Sender(Protocol):
 
 
 class Driver:
-    """Runs a replica on an event loop. The simulator gives it a clock, a disk and a loop of its own."""
+    """Runs a replica on an event loop. The simulator passes in a simulated clock, disk and loop."""
 
     def __init__(
         self,
@@ -110,7 +111,7 @@ class Driver:
         self.peers: Sender | None = None
         self.on_finished: Callable[[list[Request]], None] = _ignore
         self.on_missed: Callable[[], None] = _nothing
-        """Called when this node has missed published messages, before it delivers any later ones."""
+        """Called when this node has missed Pub/Sub messages, before any later messages are delivered."""
         self.on_published: Callable[[Sequence[Publication]], None] = _ignore
         self.on_touched: Callable[[Sequence[Touched]], None] = _ignore
         """Called with the key changes for client-side caching, after `on_finished`."""
@@ -118,11 +119,12 @@ class Driver:
         self.on_configuration: Callable[[], None] = _nothing
         """Called when the latest or the applied configuration changes, and when this node is removed."""
         self.on_wait: Callable[[], None] = _nothing
-        """Called when the node waits for others: the time for work that must not delay clients."""
+        """Called after a turn if no other turn is due. Background work done then does not delay clients."""
         self.on_incidents: Callable[[Sequence[Incident]], None] = _ignore
         """Called with failed entries and divergences between nodes."""
         self.on_rolled_back: Callable[[], None] = _nothing
-        """Called after a rollback has dropped all records from memory."""
+        """Called after the state was rolled back to the last checkpoint, which drops all records from
+        memory."""
         self.on_checkpoints: Callable[[Sequence[Checkpoint]], None] = _ignore
         """Called with the checkpoints that must be written."""
         self.on_snapshot: Callable[[NodeId, Index], None] = _ignore
@@ -144,7 +146,7 @@ class Driver:
         self._cold: Prefetch | None = None
         """The keys that the current turn wants prefetched."""
         self._read_from = 0.0
-        """The earliest time at which the loop may read keys itself again, instead of in a thread."""
+        """Until this time, prefetches run in a worker thread instead of on the event loop."""
         self._preparing = False
         self._noting = False
         self._ticks = 0
@@ -153,7 +155,8 @@ class Driver:
         self._deciding = False
         """True if the pending turn must run the replica, and not only `on_turn_end`."""
         self._turning = False
-        """True during a turn; `wake` need not tell the loop then."""
+        """True during a turn. A wake-up then schedules nothing, because the turn schedules its successor
+        itself."""
         self._tick_due = False
         self._called = False
         """True while a delayed turn is scheduled, for work that no other event would trigger."""
@@ -162,7 +165,8 @@ class Driver:
         self._applied: Configuration | None = None
         self._known: Configuration | None = None
         self._removed = False
-        """The applied and the latest configuration, and the removal flag, as last reported."""
+        """The replica's `removed` flag at the last call of `on_configuration`. `_applied` and `_known` are
+        the applied and the latest configuration at that call."""
 
     @property
     def write_seconds(self) -> float:
@@ -186,12 +190,12 @@ class Driver:
             await self._loop.run_in_executor(None, self._wal.note_end)
 
     def wake(self) -> None:
-        """Run a turn once everything that is ready to be read has been read."""
+        """Schedule a turn for after the event loop has read from all ready sockets."""
         self._deciding = True
         self.wake_to_end()
 
     def wake_to_end(self) -> None:
-        """Schedule a turn that may run only `on_turn_end`, for work that does not need the replica."""
+        """Schedule a turn that need not run the replica, only `on_turn_end`, such as to flush replies."""
         if not self._awake:
             self._awake = True
             if not self._turning:
@@ -204,10 +208,12 @@ class Driver:
             for message in messages:
                 self.replica.step(message)
         except ProtocolError:
-            raise  # the peer's bug or a broken network card; it costs that connection and not this node
+            raise  # a malformed message closes its connection, but does not stop this node
         except EntriesLost as lost:
             with contextlib.suppress(StorageError):
-                self._wal.note_end(lost.index)  # so that no other start can vote before it hears a leader
+                # Record the loss, so that after a restart this node does not vote before it hears from a
+                # leader.
+                self._wal.note_end(lost.index)
             _stop(lost)
         except Exception as error:
             _stop(error)
@@ -218,9 +224,9 @@ class Driver:
 
     def _on_timer(self) -> None:
         self._timer = self._loop.call_later(TICK_SECONDS, self._on_timer)
-        # Rule B3: after a pause of the process the timer fires before the sockets are read. The tick
-        # waits for one more round of the loop, so that buffered heartbeats are delivered first; and
-        # however long the pause was, it is one tick.
+        # If the process was paused, this timer fires before the sockets are read. Delay the tick by one more
+        # iteration of the event loop, so that buffered heartbeats are delivered first. A pause of any length
+        # counts as a single tick (rule B3).
         self._loop.call_soon(self._loop.call_soon, self._make_tick_due)
 
     def _make_tick_due(self) -> None:
@@ -255,13 +261,13 @@ class Driver:
             self._disk.let_begin()
             self._decide()
         self.on_turn_end()
-        if self._cold is not None:  # after this turn's replies have been written
+        if self._cold is not None:  # prefetch only now, so that this turn's replies don't wait for the disk
             cold, self._cold = self._cold, None
             self._prefetch(cold)
-        self.on_measure(began)  # last, so that nothing depends on it
+        self.on_measure(began)  # last, so that measuring delays no other work
 
     def _decide(self) -> None:
-        """Let the replica decide, and do what it decided."""
+        """Run one turn of the replica, and perform the effects that it returns."""
         now_ms, wall_ms = self._clock.monotonic_ms(), self._clock.wall_ms()
         replica = self.replica
         try:
@@ -273,8 +279,8 @@ class Driver:
                     self._note_end()
             effects = replica.turn(now_ms, wall_ms, self._disk_idle)
         except Exception as error:
-            # A broken invariant or data that can't be trusted: never continue. What a command raises does not
-            # get here (rule S9).
+            # An exception here means a broken invariant or corrupt data, so the node must stop. Exceptions
+            # raised by commands are handled earlier and don't get here (rule S9).
             _stop(error)
         if effects.messages:
             self._send(effects.messages)
@@ -298,7 +304,8 @@ class Driver:
         if effects.missed:
             self.on_missed()
         if effects.published:
-            self.on_published(effects.published)  # first: PUBLISH replies with the number of receivers
+            # Before `on_finished`, because the reply to PUBLISH is the number of receivers.
+            self.on_published(effects.published)
         if effects.finished:
             self.on_finished(effects.finished)
         if effects.touched:
@@ -357,7 +364,7 @@ class Driver:
         self.on_synced(took)
 
     def _note_end(self) -> None:
-        """Record the log's last index in a worker thread, concurrently with the writes (rule W5)."""
+        """Durably record the end of the WAL in a worker thread, concurrently with its writes (rule W5)."""
         if self._wal.end_due and not self._noting:
             self._noting = True
             self._loop.run_in_executor(None, self._wal.note_end).add_done_callback(self._noted)
@@ -371,7 +378,7 @@ class Driver:
         self._expect(done, "the next file of the write-ahead log can't be made")
 
     def _expect(self, done: asyncio.Future[None], otherwise: str) -> None:
-        """Stop the process if a worker failed, except during shutdown, which aborts preallocation."""
+        """Stop the process if a worker thread failed. Errors during shutdown are expected and ignored."""
         if done.cancelled():
             return
         try:
@@ -406,7 +413,8 @@ class Driver:
         if self._stopped:
             return
         if not self.replica.awaits(prefetch):
-            done.exception()  # the state was replaced; the old one may have been closed while it was read
+            # Ignore the result or error: the state was replaced, and perhaps closed, during the read.
+            done.exception()
             return
         try:
             self.replica.prefetched(prefetch, done.result())

@@ -9,12 +9,13 @@ from typing import Final, NoReturn
 from balsadb.server.telemetry.event_log import event_log
 
 EXIT_FAULT: Final = 3
-"""Exit status of a node that stopped, or did not start, because it could not trust itself or its disk. An
-automatic restart does not help: a supervisor should leave it to people."""
+"""Exit status of a node that stopped, or refused to start, because of a disk error, corrupt data or a broken
+invariant. An automatic restart does not help; an operator has to step in."""
 
 
 leave: Callable[[int], NoReturn] = os._exit
-"""Exits the process. The simulator, which runs many nodes in one process, replaces it to stop just one."""
+"""Exits the process. The simulator runs many nodes in one process, and replaces this to stop only one
+node."""
 
 
 def stop_process(sentence: str) -> NoReturn:

@@ -10,13 +10,13 @@ from typing import Final
 COLLECTION_AFTER: Final = 2_000
 """Allocations between young-generation collections.
 
-The objects are mostly records and are traversed once, which is fast while they are in the CPU cache: 2,000
-take 5 ms, 20,000 take 25 to 60 ms.
+The new objects are mostly records, and a collection traverses each once. That is fast while they are still in
+the CPU cache: 2,000 take 5 ms, but 20,000 take 25 to 60 ms.
 """
 OLDER_COLLECTIONS_AFTER: Final = 100
 """Young-generation collections per middle-generation one (default 10).
 
-That one traverses a few large survivors, such as the dict of all recently changed keys.
+A middle-generation collection traverses a few large survivors, such as the dict of all recently changed keys.
 """
 FULL_COLLECTIONS_AFTER: Final = 100
 """Middle-generation collections per full one (default 10).
@@ -29,15 +29,16 @@ NEVER: Final = 2**31 - 1
 
 def give_back() -> None:
     """Return free memory to the OS if the allocator would keep it. Takes a few milliseconds."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # only glibc has it, and needs it
+    # Only glibc has `malloc_trim`, and other allocators don't need it.
+    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
         trim(0)
 
 
 def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell whether closed connections leave reference cycles, as those of asyncio's own loop do.
+    """Tell whether this event loop leaves reference cycles behind when a connection closes.
 
-    With uvloop nothing is left that only a full collection would find.
+    asyncio's own loop does, so it needs full garbage collections. uvloop does not.
     """
     return not type(loop).__module__.startswith("uvloop")
 

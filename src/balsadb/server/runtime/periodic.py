@@ -24,7 +24,7 @@ class Periodic:
 
     @property
     def running(self) -> bool:
-        """Tell whether there will be another call."""
+        """Whether the task has been started and not stopped."""
         return self._timer is not None
 
     def start(self) -> None:

@@ -23,7 +23,7 @@ def is_short(prefetch: Prefetch) -> bool:
 
 
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
-    """Append the next few records to `records`; return True when all are read or the budget is used up."""
+    """Read the next few records into `records`; return True once all are read or the byte budget is spent."""
     keys = prefetch.keys[len(records) : len(records) + KEYS_AT_ONCE]
     if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] is _VALUE:
         return True
@@ -41,8 +41,8 @@ def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
 def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record | None]:
     """Read the remaining records and return all of them; also warm RocksDB's cache for range reads.
 
-    Expiry index entries and key ranges are read again where they are used, because unflushed changes must be
-    merged in there. That second read hits the block cache.
+    The results of range reads (the expiry index and key ranges) are discarded here. The state machine repeats
+    those reads, because it must merge in the delta, and then hits the block cache.
     """
     if prefetch.expiry_start is not None:
         prefetch.base.expiry_entries(prefetch.expiry_start, REFILL_ENTRIES)

@@ -1,10 +1,12 @@
 """Exits a hung node, so that its supervisor restarts it.
 
-A thread checks that the event loop still runs. It counts its own wake-ups and not the time, so a process that
-was frozen as a whole is not taken for a hung one; and while the loop computes it counts CPU time, so neither
-is a long command on a busy machine. Compiled code can spin without ever releasing the GIL, and then that
-thread does not run either: against this it keeps pushing back a timer of CPU time, whose signal is handled in
-C.
+A thread checks that the event loop still makes progress. It measures a stall by counting its own wake-ups, so
+a process that was suspended as a whole does not count as hung. While the loop is computing, only its CPU time
+counts, so a long command on a busy machine does not count as hung either.
+
+Compiled code can spin without releasing the GIL, which stops the watchdog thread too. To catch that, the
+thread keeps resetting a CPU-time timer. If that timer expires, a signal handler written in C exits the
+process.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ LOOK_SECONDS: Final = 0.25
 STOPPING_HANG_SECONDS: Final = 3.0
 """After SIGTERM the event loop may stall for this long."""
 STOP_SECONDS_MAX: Final = 25.0
-"""After SIGTERM the node has this long in all; Kubernetes kills it after 30 s."""
+"""Time limit for the whole shutdown after SIGTERM. Kubernetes kills the process after 30 s."""
 _COMPUTING_SHARE: Final = 0.05
 _TIMER_LATER_SECONDS: Final = 2.0
 _STANDARD_ERROR: Final = 2
@@ -40,7 +42,7 @@ class Watchdog:
     """Watches the event loop in the process's main thread."""
 
     def __init__(self, seconds: float) -> None:
-        """The loop may stall for `seconds`; 0 means forever, except during shutdown."""
+        """`seconds` is the longest allowed stall of the event loop. With 0, only the shutdown is watched."""
         self._seconds = seconds
         self._replica: Replica | None = None
         self._beats = 0
@@ -49,8 +51,8 @@ class Watchdog:
 
     def watch(self, replica: Replica) -> None:
         """Start watching. Call after startup, which blocks the loop for as long as reading the log takes."""
-        # `faulthandler` writes the stack and calls the handler from before it, which has to end the process:
-        # the default action does not end process 1 of a container.
+        # On SIGVTALRM, `faulthandler` prints the stacks and then calls the previous handler. Make that
+        # handler `_exit`, because the signal's default action does not end a container's PID 1.
         libc = ctypes.CDLL(None)
         libc.signal(signal.SIGVTALRM, libc._exit)
         faulthandler.register(signal.SIGVTALRM, _STANDARD_ERROR, all_threads=True, chain=True)
@@ -62,7 +64,7 @@ class Watchdog:
         self._stopping = True
 
     def finish(self) -> None:
-        """Note that the loop ends on purpose."""
+        """Stop watching the event loop, which is about to end normally."""
         self._replica = None
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 

@@ -9,7 +9,7 @@ from balsadb.server.telemetry.incidents import Incidents
 
 
 def fault_facts(replica: Replica, incidents: Incidents) -> Facts:
-    """Return the fields that need no login. The traceback is omitted, because it contains local paths."""
+    """Return the fault fields shown without a login. The traceback is omitted: it reveals local paths."""
     gate, dispute, last = replica.gate, replica.repair.dispute, incidents.last_fault
     waits_for, nodes = _awaited(replica)
     return {
@@ -42,7 +42,7 @@ def _awaited(replica: Replica) -> tuple[str, tuple[NodeId, ...]]:
         return "", ()
     if repair.applied_elsewhere >= fault.index:
         return "snapshot", ()
-    if repair.refusal is None:  # it is too early to tell: the other nodes may not have got there yet
+    if repair.refusal is None:  # the other nodes may not have reached the failed entry yet
         return "verdict", ()
     if not fault.error:
         return "skip-entry", ()

@@ -12,7 +12,7 @@ from balsadb.raft.types import Millis
 from balsadb.server.telemetry.counters import Histogram, quantile
 
 SAMPLES_MAX: Final = 300
-"""Seconds that are remembered: five minutes."""
+"""Number of one-second samples that are kept: five minutes."""
 RECENT: Final = 60
 """Number of recent samples from which current quantiles are computed."""
 
@@ -21,9 +21,9 @@ class Sample(msgspec.Struct, frozen=True):
     """The metrics of one second."""
 
     number: int
-    """1, 2, 3, ... since the start of the node."""
+    """Sequence number of the sample, from 1 at the node's startup."""
     time_ms: Millis
-    """Wall clock at its end."""
+    """Wall-clock time at the end of the sampled second."""
     commands_per_second: float
     """Client commands that arrived."""
     commit_p50_ms: float | None
@@ -34,14 +34,14 @@ class Sample(msgspec.Struct, frozen=True):
 
 
 class History:
-    """Keeps the samples, and what the histograms were a minute ago."""
+    """Keeps the recent samples, and the histogram counts of the last minute for computing quantiles."""
 
     def __init__(self, commands: Callable[[], int], stages: Mapping[str, Histogram]) -> None:
-        """`commands` counts client commands; `stages` has `commit` and `sync`, and maybe more."""
+        """`commands` returns the total of client commands. `stages` must include `commit` and `sync`."""
         self._commands = commands
         self._stages = stages
         self.samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
-        """The oldest first."""
+        """The samples of the last five minutes, oldest first."""
         self._marks: deque[dict[str, list[int]]] = deque(maxlen=RECENT + 1)
         self._last_ms: Millis = 0
         self._last_commands = 0
@@ -68,7 +68,7 @@ class History:
         self._last_ms, self._last_commands = now_ms, commands
 
     def recent_us(self, stage: str, share: float) -> int:
-        """Return a quantile of the last minute, in microseconds; 0: nothing happened."""
+        """Return a quantile of a stage's latency in the last minute, in microseconds; 0 without data."""
         counts = self._stages[stage].counts
         seconds = quantile(_since(counts, self._marks[0][stage]) if self._marks else counts, share)
         return 0 if seconds is None else round(seconds * 1_000_000)

@@ -39,15 +39,15 @@ if TYPE_CHECKING:
     from balsadb.server.backup.schedule import BackupSchedule
 
 RECENT_CHANGES_MS: Final = 600_000
-"""Changes of the leader in this time count as recent."""
+"""The period that the status field `recent_leader_changes` covers."""
 ROCKSDB_MEMORY: Final = {
     "cur-size-all-mem-tables": "rocksdb.memtables",
     "block-cache-usage": "rocksdb.block-cache",
     "estimate-table-readers-mem": "rocksdb.table-readers",
 }
-"""Properties of RocksDB that say how much memory it uses."""
+"""Maps RocksDB's memory properties to their field names in MEMORY STATS."""
 SAMPLE_SECONDS: Final = 1.0
-"""How often the curves of the dashboard get a point."""
+"""Interval between the samples for the dashboard's charts."""
 _COMPILED: Final = int(is_compiled())
 
 
@@ -66,7 +66,7 @@ class Parts(NamedTuple):
     receiver: SnapshotReceiver
     clock: Clock
     addresses: Mapping[NodeId, tuple[str, int]]
-    """Where the other members are."""
+    """The peer addresses of the other members."""
     incidents: Incidents
 
 
@@ -74,7 +74,7 @@ class Introspection:
     """Collects the status and metrics of one node."""
 
     def __init__(self, parts: Parts) -> None:
-        """Begin to measure."""
+        """Attach the measurements to the driver's callbacks."""
         self.parts = parts
         core = parts.replica.node.core
         self._log = parts.replica.node.log
@@ -83,7 +83,7 @@ class Introspection:
         self.backup_schedule: BackupSchedule | None = None
         """Set if this node takes scheduled backups."""
         self.stopping = False
-        """True once the node is draining; shutdown is then the reason for a leadership transfer."""
+        """True once shutdown has begun. A leadership transfer is then logged with shutdown as its reason."""
         self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
         self.history = History(
@@ -139,7 +139,7 @@ class Introspection:
         return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
 
     def _open_figures(self) -> Facts:
-        """Return the fields that /status also shows, without a login."""
+        """Return the metrics that both RAFT STATUS and /status show. /status needs no login."""
         parts, history = self.parts, self.history
         volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
@@ -223,7 +223,7 @@ class Introspection:
         }
 
     def status(self) -> Facts:
-        """Return what /status shows: what RAFT STATUS answers first, and then what is only here."""
+        """Return the /status fields: RAFT STATUS without the traceback, plus members, transfers and more."""
         parts = self.parts
         status = parts.view.status()
         return {
@@ -246,7 +246,7 @@ class Introspection:
         members = []
         for node in status.configuration.everyone():
             facts = member_facts(status, node, silent.get(node))
-            # A new leader knows a follower's match index only after its first reply.
+            # A new leader knows a follower's match index only after that follower's first reply.
             known = node == status.id or status.matched.get(node, 0) > 0
             facts["matched_index"] = facts["matched_index"] if known else None
             facts["lag"] = status.last_index - facts["matched_index"] if known else None

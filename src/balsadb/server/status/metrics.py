@@ -1,7 +1,8 @@
 """/metrics: the node in the text format of Prometheus. Everything is read when it is asked for.
 
-Names end with their unit, counters with `_total`. Labels are bounded: commands come from the table, codes
-from a fixed set, members from the configuration. `docs/monitoring.md` says what to look at.
+Names end with their unit, counters with `_total`. Label values are bounded: commands come from the command
+table, error codes from a fixed set, and members from the configuration. `docs/monitoring.md` explains which
+metrics to watch.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "background-errors": ("rocksdb_background_errors", "Errors of RocksDB's own threads since the start."),
 }
-"""The name and the help of each property of RocksDB that is shown."""
+"""Maps each exported RocksDB property to its metric name and help text."""
 
 
 class NodeCollector(Collector):
@@ -144,7 +145,7 @@ class NodeCollector(Collector):
             "member_lag_entries", "On a leader, entries that are not on that member's disk.", "member"
         )
         for node, match in status.matched.items():
-            if match:  # otherwise it has not replied since this node became leader
+            if match:  # 0 means that the follower has not replied since this node became leader
                 lag.add_metric([str(node)], status.last_index - match)
         yield from (connected, silence, lag)
 

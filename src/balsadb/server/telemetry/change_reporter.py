@@ -22,7 +22,7 @@ class ChangeReporter:
         addresses: Mapping[NodeId, tuple[str, int]],
         say: Callable[..., None] = event_log.say,
     ) -> None:
-        """`connected` tells which other nodes this one has a connection to, `addresses` where all are."""
+        """`connected` returns the peers that this node is connected to; `addresses` maps ids to addresses."""
         self._core = core
         self._connected = connected
         self._addresses = addresses
@@ -50,7 +50,7 @@ class ChangeReporter:
             return [getattr(of, name) for name in ("voters", "outgoing", "learners", "removed", "cluster_id")]
 
         if groups(old) == groups(new):
-            return  # only an address or an intermediate step changed
+            return  # the members and their roles are unchanged
         self._say(
             "members",
             voters=new.voters,

@@ -1,7 +1,7 @@
 """What a node measures about itself while it works, cheaply enough to be always on.
 
-Times are taken once per turn, write or checkpoint, and never per command; commands are counted in runs.
-`status/introspection.py` reads these objects on demand.
+Times are taken once per turn, write or checkpoint, and never per command. Consecutive commands of the same
+name are counted with one addition. `status/introspection.py` reads these objects on demand.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from balsadb.raft.types import Index
 SECONDS: Final[tuple[float, ...]] = (
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0
 )  # fmt: skip
-"""Upper bounds of the buckets of all histograms: from a sync into memory to a disk that is about to die."""
+"""Upper bounds of the buckets of all histograms. They range from a sync on a RAM disk to one on a failing
+disk."""
 PENDING_MAX: Final = 4_096
 """Maximum number of uncommitted batches that are timed; beyond it the oldest are dropped."""
 UNKNOWN_COMMAND: Final = b"unknown"
@@ -50,7 +51,7 @@ class Histogram:
 
     def __init__(self) -> None:
         self.counts = [0] * (len(SECONDS) + 1)
-        """By bucket, not cumulated; the last one is for everything longer."""
+        """Count per bucket, not cumulative. The last bucket holds the durations above the highest bound."""
         self.sum = 0.0
         """All durations together, in seconds."""
 
@@ -102,7 +103,7 @@ class CommandCounts:
         """Cache of the last error counted and its labels, since the same error tends to repeat."""
 
     def add(self, command: Command | None, number: int) -> None:
-        """Count commands of one name that came one after another."""
+        """Add `number` to the count of a command; None stands for an unknown command."""
         self.received[UNKNOWN_COMMAND if command is None else command.name] += number
 
     def refused(self, command: Command | None, refusal: ErrorReply) -> None:
@@ -123,13 +124,14 @@ class Stages:
     __slots__ = ("_appended", "_committed", "_last", "apply", "commit", "sync", "turn")
 
     def __init__(self, last: Index = 0) -> None:
-        """`last` is the last index of the log now: the times of its entries are not known."""
+        """`last` is the log's last index at startup. Entries up to it are not timed."""
         self.turn = Histogram()
-        """A turn of the drive loop, from its begin to the last reply written."""
+        """Duration of a turn, from its start until its last reply is written."""
         self.sync = Histogram()
         """A WAL write including its sync, until the loop learns that it is done."""
         self.commit = Histogram()
-        """From the turn in which a batch came into this node's log to the one that saw it committed."""
+        """Time from the turn that appended a batch to this node's log until the turn that saw it
+        committed."""
         self.apply = Histogram()
         """From the commit of a batch to the turn that applies it, which is usually the same turn."""
         self._last = last
@@ -137,13 +139,16 @@ class Stages:
         self._committed: deque[tuple[Index, float]] = deque(maxlen=PENDING_MAX)
 
     def turn_ended(self, began: float, log: Log) -> None:
-        """Take the times of a turn that began at `began` by `perf_counter`."""
+        """Record a turn's duration and the commit and apply latencies it completed.
+
+        `began` is the turn's start time, by `perf_counter`.
+        """
         now = perf_counter()
         self.turn.add(now - began)
         last = log.last_index
         if last != self._last:
             if last < self._last:
-                self._appended.clear()  # a suffix was replaced
+                self._appended.clear()  # the log was truncated, so the pending entries may be gone
             self._appended.append((last, now))
             self._last = last
         appended, committed = self._appended, self._committed

@@ -2,9 +2,9 @@
 
     time=2026-11-25T20:14:09.123Z level=info node=1 event=role role=leader term=7 reason="elected in term 7"
 
-With `--log-format json` the same fields are one JSON object a line. ("Log" is Raft's word here.) What clients
-do, keys, values and secrets are never written, and nothing is written per request; except for what a script
-gives to `redis.log`.
+With `--log-format json` each line is a JSON object with the same fields. It is called the event log because
+"the log" means the Raft log. It never contains client commands, keys, values or secrets, and has no line per
+request. The one exception is text that a script passes to `redis.log`.
 
 * Untrusted input can't inject lines or terminal escapes: everything but printable ASCII is escaped, and long
   values are truncated.
@@ -39,7 +39,7 @@ BURST: Final = 30
 LINES_PER_SECOND: Final = 1.0
 """Refill rate of the rate limit, per kind of event."""
 LINE_BYTES_MAX: Final = 4096
-"""A pipe that can be written to takes this much without blocking the writer."""
+"""Limit on the length of a line. A pipe that polls as writable accepts this many bytes without blocking."""
 VALUE_CHARACTERS: Final = (3000, 1000, 300, 60)
 """Values are truncated to the first of these lengths with which the line fits.
 
@@ -63,7 +63,7 @@ class EventLog:
         wall: Callable[[], float] = time.time,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`write` takes a line and tells whether it could; the clocks are in seconds."""
+        """`write` outputs a line and returns whether it succeeded. `wall` and `monotonic` return seconds."""
         self.muted = False
         """True while a simulated node runs, whose events must not appear in this process's log."""
         self._write = write or _write_to_standard_error
@@ -76,16 +76,16 @@ class EventLog:
         self._lost = 0
 
     def begin(self, node: NodeId, format: str) -> None:
-        """Set the node id and the format. With several nodes in one process, all lines get the last id."""
+        """Set the node id and the output format. If a process runs several nodes, the id set last is used."""
         self._node, self._format = node, format
 
     def say(self, event: str, level: Level = "info", /, **fields: Value) -> None:
-        """Write one line, subject to the rate limit of its kind."""
+        """Write one line, subject to the rate limit for this event name."""
         if not self.muted and self._kinds.setdefault(event, _Kind()).take(self._monotonic()):
             self.say_always(event, level, **fields)
 
     def say_always(self, event: str, level: Level = "info", /, **fields: Value) -> None:
-        """Write one line without a rate limit, for bounded events whose last line must be accurate."""
+        """Write one line without a rate limit; for events that must not be lost and can't flood the log."""
         if self.muted:
             return
         kind = self._kinds.setdefault(event, _Kind())
@@ -181,7 +181,8 @@ def _write_to_standard_error(line: str) -> bool:
     try:
         poll = select.poll()
         poll.register(number, select.POLLOUT)
-        # Bypass the stream: after a write to a closed pipe its buffer stays full, and Python exits with 120.
+        # Write to the descriptor, not to `sys.stderr`. If the pipe is closed, unwritten data would stay in
+        # the stream's buffer and make Python exit with status 120.
         return bool(poll.poll(0)) and os.write(number, line.encode()) > 0
     except OSError:
         return False  # the reader is gone
@@ -197,7 +198,7 @@ class Forwarded(logging.Handler):
 
 
 def forward_logging() -> None:
-    """Redirect library logging to the event log. Only the owner of the process should call this."""
+    """Redirect library logging to the event log. This is process-wide, so only `process.py` calls it."""
     for name in ("aiohttp", "asyncio"):
         logger = logging.getLogger(name)
         logger.handlers, logger.propagate = [Forwarded(logging.WARNING)], False

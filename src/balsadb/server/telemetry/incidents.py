@@ -21,7 +21,7 @@ from balsadb.storage.repair.entry_summary import name_position
 
 
 class Incidents:
-    """The incidents since this process started."""
+    """Counts and logs the failed commands, divergences and repairs since this process started."""
 
     def __init__(self, monotonic_ms: Callable[[], Millis]) -> None:
         self._now_ms = monotonic_ms
@@ -34,9 +34,9 @@ class Incidents:
         self.last_skipped: Index = 0
         self.divergences = 0
         self._diverged: Index = 0
-        """Index at which the state diverged, until it is repaired."""
+        """Log index at which this node's state diverged; 0 if it has not, or has been repaired since."""
         self.repairs = 0
-        """Snapshots that have replaced a state which had failed or diverged."""
+        """Number of times that a snapshot replaced this node's state after a failed entry or a divergence."""
         self.last_repair_ms: Millis | None = None
         self.last_repair_diverged: Index = 0
         """Index at which the last repaired state had diverged; 0 if the repair was for a failed entry."""
@@ -46,7 +46,7 @@ class Incidents:
         return -1 if moment_ms is None else self._now_ms() - moment_ms
 
     def take(self, incidents: Sequence[Incident]) -> None:
-        """Log and count what a turn has found."""
+        """Log and count the incidents of one turn."""
         for incident in incidents:
             self._take(incident)
 

@@ -38,7 +38,7 @@ class Latency:
 
     @property
     def events(self) -> list[tuple[bytes, int, int, int]]:
-        """Return each event with the timestamp and duration of its latest sample, and its maximum."""
+        """Each event's name, the timestamp and duration of its latest sample, and its longest duration."""
         return [(event, *samples[-1], self._longest[event]) for event, samples in self._samples.items()]
 
     def history(self, event: bytes) -> list[tuple[int, int]]:
@@ -46,7 +46,7 @@ class Latency:
         return [*self._samples.get(event, ())]
 
     def reset(self, events: Iterable[bytes] = ()) -> int:
-        """Forget some events or all; return how many there were."""
+        """Delete the samples of `events`, or of all events if it is empty; return how many events had any."""
         found = [event for event in (set(events) or [*self._samples]) if event in self._samples]
         for event in found:
             del self._samples[event], self._longest[event]

@@ -1,4 +1,4 @@
-"""The leaders as one node saw them, its own roles, and why they changed.
+"""Records the changes of the leader and of this node's role, with their reasons.
 
 The Raft core does not report reasons. They are inferred by comparing its role, term, vote and connections
 before and after a turn, so changes that begin and end within one turn are missed.
@@ -16,24 +16,25 @@ from balsadb.raft.types import NO_NODE, Millis, NodeId, Term
 from balsadb.server.telemetry.event_log import event_log
 
 CHANGES_MAX: Final = 32
-"""Changes of the leader that are remembered."""
+"""Number of recent leader changes that are kept."""
 
 
 class LeaderChange(NamedTuple):
-    """A change of the leader that this node knows, possibly to none."""
+    """A change of the leader as this node saw it, including the loss of a leader."""
 
     time_ms: Millis
-    """Wall clock of this node."""
+    """When the change was noticed, by this node's wall clock."""
     term: Term
     leader: NodeId
-    """`NO_NODE`: an election begins."""
+    """The new leader; `NO_NODE` if the leader was lost and an election follows."""
     previous: NodeId
     reason: str
-    """The reason from this node's point of view, without a full stop. Other nodes may see another."""
+    """The reason as this node sees it, as a phrase without a final period. Other nodes may report another
+    reason."""
 
 
 class Leadership:
-    """Watches one node's role and leader. Asked once per turn, so what lasts for less is not seen."""
+    """Watches one node's role and leader. It checks once per turn, so it misses shorter-lived changes."""
 
     def __init__(
         self,
@@ -45,7 +46,8 @@ class Leadership:
     ) -> None:
         """`connected` tells which other nodes this one has a connection to.
 
-        `why_handing_over` returns the reason for a leadership transfer; empty if an operator asked for it.
+        `why_handing_over` returns the reason for a leadership transfer, or an empty string if an operator
+        requested the transfer.
         """
         self._core = core
         self._connected = connected
@@ -58,15 +60,15 @@ class Leadership:
         self.changes: deque[LeaderChange] = deque(maxlen=CHANGES_MAX)
         """Recent leader changes, oldest first."""
         self.leader_changes = 0
-        """How often another leader than before became known."""
+        """Number of times that this node learned of a leader other than the previous one."""
         self.elections = 0
         """How often this node asked for votes, pre-votes not counted."""
         self.wins = 0
         """How often this node was elected."""
         self._last = NO_NODE
-        """The leader known last."""
+        """The last known leader; it stays set during elections."""
         self.on_leader: Callable[[], None] = _ignore
-        """Called when another leader than before became known."""
+        """Called when this node learns of a leader other than the previous one."""
 
     def recent(self, since_ms: Millis) -> int:
         """Return the number of remembered leader changes since `since_ms`."""
@@ -133,7 +135,8 @@ class Leadership:
         if before.role is Role.CANDIDATE:
             return "no majority voted for this node in time"
         if isinstance(before, Follower) and before.hurry_until:
-            if before.hurry_until <= self._core.options.election_ticks:  # the shortened timeout after startup
+            # The deadline was set at startup, not by the loss of a leader.
+            if before.hurry_until <= self._core.options.election_ticks:
                 return "no leader was heard since this node started"
             return "the leader is gone, and no other node has taken over yet"
         return "no leader was heard for an election timeout"
@@ -156,17 +159,18 @@ class Leadership:
         if self._core.told_removed:
             return "this node was removed from the cluster"
         if state.role is Role.CANDIDATE and before.role is Role.FOLLOWER:
-            return f"node {previous} told this node to take over"  # else a pre-vote comes between the two
+            # Only a leadership transfer turns a follower into a candidate without a pre-vote.
+            return f"node {previous} told this node to take over"
         if state.role is Role.FOLLOWER and term != self._term:
             return f"another node asked for votes in term {term}"
-        # `hurry_until` is set when the leader's connection is lost; our own connection to it may close a
-        # moment later.
+        # `hurry_until` is set as soon as the inbound connection from the leader closes. The outbound
+        # connection, which `_connected` reports, may close a moment later.
         if (not isinstance(state, Leader) and state.hurry_until) or previous not in self._connected():
             return f"the connection to node {previous} is gone"
         return f"node {previous} was silent for an election timeout"
 
     def _why_stepping_back(self) -> str:
-        """Say why a candidate follows again though it knows no leader."""
+        """Say why a candidate became a follower again without having learned of a leader."""
         core = self._core
         if core.told_removed:
             return "this node was removed from the cluster"

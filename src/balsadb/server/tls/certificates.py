@@ -28,14 +28,14 @@ CLIENT_CERTIFICATES: Final = {
     "optional": ssl.CERT_OPTIONAL,
     "no": ssl.CERT_NONE,
 }
-"""What `--tls-client-cert` can be."""
+"""Maps each value of `--tls-client-cert` to its `ssl` verify mode."""
 
 _FLIGHTS_MAX: Final = 8
 
 
 @dataclass(frozen=True)
 class Files:
-    """The certificate files of a port, and the prefix of their flags for error messages."""
+    """The TLS files of a port, and the prefix of their flags (`--tls` or `--peer-tls`) for error messages."""
 
     cert: str
     key: str
@@ -52,7 +52,7 @@ class Files:
         tls.show(context, self.cert, self.key, f"{self.prefix}-cert", f"{self.prefix}-key")
 
     def check_private(self) -> None:
-        """Refuse a key that every user can read, and warn of one that a group can."""
+        """Refuse a world-readable key file, and warn about a group-readable one."""
         if warning := check_private(self.key, f"{self.prefix}-key"):
             event_log.caution(warning)
 
@@ -111,12 +111,12 @@ class Certificates:
 
 
 def node_uri(node: NodeId) -> str:
-    """Return the name that a peer's certificate must hold, as a URI among its alternative names."""
+    """Return the URI that a node's peer certificate must have among its subject alternative names."""
     return f"balsadb://node/{node}"
 
 
 def names_node(certificate: Certificate | None, node: NodeId) -> bool:
-    """Tell whether a certificate that was checked against the CA is that of a node."""
+    """Tell whether a CA-verified certificate has the URI of `node` among its subject alternative names."""
     return ("URI", node_uri(node)) in (certificate or {}).get("subjectAltName", ())
 
 
@@ -159,7 +159,7 @@ def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
 
 
 def _trusting_itself(files: Files) -> ssl.SSLContext:
-    """Return a client that accepts exactly this certificate, whatever CA has signed it."""
+    """Return a client TLS context that trusts exactly this certificate, whichever CA has signed it."""
     context = tls.calling_context(check_name=False)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     tls.trust(context, files.cert, f"{files.prefix}-cert")

@@ -3,8 +3,8 @@
 A connection in its handshake is unauthenticated but holds a file descriptor, and an attacker could open any
 number. So at the limit the oldest is closed: a legitimate handshake takes milliseconds.
 
-The event loops' own servers can do the handshake, but don't report that one has failed, and let any number
-wait. So connections are accepted here and handed over to the loop one by one.
+The TLS servers of asyncio and uvloop neither report failed handshakes nor limit their number. So this module
+accepts the connections itself, and hands each to the event loop for its handshake.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.util.address import format_address
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX, describe
 
 ACCEPT_PAUSE_SECONDS = 0.5
-"""Pause after a connection could not be accepted, as when there are no more files to open."""
+"""Pause after `accept` has failed, as when the process is out of file descriptors."""
 
 
 class TlsListener:
@@ -49,7 +49,8 @@ class TlsListener:
         self._leaving: dict[asyncio.Task[None], socket.socket] = {}
         """Evicted handshakes whose tasks have not finished yet."""
         self._ours: set[socket.socket] = set()
-        """Accepted sockets that have not been passed to the event loop yet, and that we must close."""
+        """Accepted sockets that were not passed to the event loop yet, so that this listener must close
+        them."""
 
     async def start(self, host: str, port: int, backlog: int) -> None:
         """Listen. Raises OSError when the address is taken."""
@@ -85,7 +86,7 @@ class TlsListener:
                 self._begin(connection)
             except OSError:
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
-            except Exception as error:  # a port without a listener would look like a dead node
+            except Exception as error:  # keep accepting, or the node would look dead to its callers
                 event_log.unexpected("a connection could not be accepted", error)
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
 
@@ -96,7 +97,8 @@ class TlsListener:
         self._ours.add(connection)
         task.add_done_callback(self._ended)
         while len(self._arriving) > max(1, self._room()):
-            # Remove it at once: cancellation takes a while, and the same task must not be evicted twice.
+            # Remove the task from `_arriving` now: cancellation takes a while, and it must not be evicted
+            # twice.
             oldest = next(iter(self._arriving))
             self._leaving[oldest] = self._arriving.pop(oldest)
             oldest.cancel()

@@ -2,7 +2,7 @@
 
 Changes are detected by modification time, size and inode. That takes microseconds, so it is checked for every
 connection; SIGHUP forces a reload and a log line. If the new files are invalid, the previous value stays in
-use and the log says why: an old certificate is better than none.
+use and the event log says why: an old certificate is better than none.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ class Reloaded(Generic[T]):
     """A value loaded from files, and reloaded when they change."""
 
     def __init__(self, files: Sequence[str], make: Callable[[], T], say: Callable[[T], str]) -> None:
-        """`make` reads the files, and raises UsageError when they are of no use; `say` describes the result.
+        """Load the value with `make`, which reads the files. `say` describes a value for the event log.
 
-        Raises UsageError when they are of no use from the beginning.
+        `make` raises UsageError if the files are invalid. That error propagates from here, but is only logged
+        on a reload.
         """
         self._files = tuple(files)
         self._make = make
@@ -38,7 +39,8 @@ class Reloaded(Generic[T]):
         """The current value, reloaded first if the files have changed and are valid."""
         stamp = self._look()
         if stamp != self._stamp:
-            self._stamp = stamp  # before reading, so that a concurrent change is noticed next time
+            # Set before the files are read, so that a change during the read triggers another reload.
+            self._stamp = stamp
             self._take()
         return self._thing
 

@@ -69,7 +69,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
 }
 """Every command answered here, by its name in upper case."""
 
-# Clients send names in upper or lower case; both are found without converting them.
+# Clients send command names in upper or lower case. Listing both saves a case conversion per command.
 _BY_NAME: Final = {**HANDLERS, **{name.lower(): handler for name, handler in HANDLERS.items()}}
 
 

@@ -31,7 +31,7 @@ _BAD_BITS: Final = ErrorReply(
 
 
 def refuse_arity(argv: list[bytes]) -> ErrorReply | None:
-    """Return the error for an ACL command of the state machine with a wrong number of arguments, or None."""
+    """Return the arity error for an ACL subcommand in `CHANGES` or `READS`, or None if the arity is right."""
     name = word(argv[1])
     return None if fits(_ARITIES[name], len(argv)) else wrong_arity(b"acl|" + name)
 
@@ -64,7 +64,8 @@ def _who_am_i(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return unknown_command(argv)  # unreachable: the dispatcher sends these to the replica
+    # Unreachable: the dispatcher sends the subcommands in `CHANGES` and `READS` to the replica.
+    return unknown_command(argv)
 
 
 ACL: Final = Container(

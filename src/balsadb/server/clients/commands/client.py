@@ -17,13 +17,14 @@ from balsadb.server.clients.context.client_state import ClientState, Mode
 from balsadb.server.clients.context.replies import is_plain, shown, word
 
 NAME_BYTES_MAX: Final = 1024
-"""Names are kept as long as the connection lives, so they have a bound."""
+"""Limit on the length of a client name, which stays in memory as long as the connection is open."""
 SETNAME_REFUSAL: Final = ErrorReply(
     b"ERR Client names cannot contain spaces, newlines or special characters."
 )
 
 _TYPES: Final = (b"NORMAL", b"MASTER", b"REPLICA", b"SLAVE", b"PUBSUB")
-"""Client types that filters accept. None is ever a master or replica: peers connect to another port."""
+"""Values of the TYPE filter of CLIENT LIST and CLIENT KILL. MASTER, REPLICA and SLAVE match no client,
+because peers connect to another port."""
 _NO_CLIENT: Final = ErrorReply(b"ERR No such client")
 _BAD_NUMBER: Final = ErrorReply(b"ERR client-id should be greater than 0")
 _BAD_AGE: Final = ErrorReply(b"ERR maxage is not an integer or out of range")
@@ -33,7 +34,7 @@ _BAD_ID: Final = ErrorReply(b"ERR Invalid client ID")
 
 
 def is_name(text: bytes) -> bool:
-    """Return whether this is a valid client name; the empty name clears it."""
+    """Return whether `text` is valid for CLIENT SETNAME. The empty string is valid: it clears the name."""
     return len(text) <= NAME_BYTES_MAX and is_plain(text)
 
 
@@ -55,7 +56,7 @@ def describe(client: ClientState, now_ms: int) -> bytes:
             idle_s,
             _flags(client),
             client.database,
-            len(client.subscribed.get(0, ())),  # the kinds of `subscriptions.Kind`
+            len(client.subscribed.get(0, ())),  # 0, 1 and 2 are the values of `subscriptions.Kind`
             len(client.subscribed.get(1, ())),
             len(client.subscribed.get(2, ())),
             multi,

@@ -1,6 +1,7 @@
-"""CLUSTER: the topology for cluster-aware clients. It always answers, leader first, during elections too.
+"""CLUSTER: the topology for cluster-aware clients, with the leader listed first.
 
-An error from CLUSTER SLOTS makes clients conclude that this is not a cluster, so it never fails.
+CLUSTER SLOTS never fails, not even during an election: clients take an error to mean that the server is not
+part of a cluster.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown
 
 SCANNED_KEYS_MAX: Final = 65_536
-"""Keys are not indexed by slot, so counting those of one slot scans all keys: 20 ms for this many."""
+"""CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT are rejected on a node with more keys than this. Keys are not
+indexed by slot, so both scan all keys, which takes 20 ms for this many."""
 
 _BAD_SLOT: Final = ErrorReply(b"ERR Invalid slot")
 _BAD_SLOT_OR_COUNT: Final = ErrorReply(b"ERR Invalid slot or number of keys")
@@ -116,7 +118,7 @@ def _key_slot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _count_failure_reports(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Nodes of a Raft cluster do not report each other; a known node has no reports.
+    # Raft nodes send no failure reports about each other, so the count is 0 for every known node.
     known = any(site.redis_id == argv[2] for site in sites(view.status()))
     return 0 if known else _unknown_node(argv[2])
 

@@ -16,7 +16,7 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import WORD_BYTES_MAX, word
 
 NAMES_MAX: Final = 1024
-"""Limit on the names in one COMMAND INFO or DOCS, since each description is far longer than its name."""
+"""Limit on the command names in one COMMAND INFO or DOCS, since the reply is far longer than the request."""
 
 _LISTED: Final = [command for name, command in sorted(COMMANDS.items()) if b"." not in name]
 """The commands that clients may see, sorted by name. Internal commands have a dot in their name."""
@@ -123,7 +123,7 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return [command.name.lower() for command in _LISTED if value in command.categories]
     if kind == b"PATTERN":
         if len(value) > WORD_BYTES_MAX:
-            return []  # no name is that long, and compiling a pattern takes time
+            return []  # no command name is that long, and compiling a long pattern is slow
         return [*filter(Glob(value).matches, [command.name.lower() for command in _LISTED])]
     return SYNTAX_ERROR
 

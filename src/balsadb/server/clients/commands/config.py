@@ -31,11 +31,11 @@ from balsadb.server.clients.context.settings import (
 )
 
 GLOBS_MAX: Final = 8
-"""Patterns with special characters in one CONFIG GET. Plain names are looked up, and are not counted."""
+"""Limit on the glob patterns in one CONFIG GET. Names without wildcards don't count."""
 
 _FIXED: Final[Mapping[bytes, bytes]] = {
-    # redis-benchmark prints these two; monitoring tools read the others. Durability is not a matter of
-    # configuration here: every acknowledged write is synced on a majority.
+    # redis-benchmark prints `appendonly` and `save`; monitoring tools read the other settings. Durability is
+    # not configurable here: every acknowledged write is synced on a majority.
     b"appendfsync": b"always",
     b"appendonly": b"yes",
     b"cluster-enabled": b"yes",
@@ -82,7 +82,7 @@ _LIVE: Final[Mapping[bytes, _Live]] = {
     ),
 }
 _EVENTS: Final = b"notify-keyspace-events"
-"""The only cluster-wide setting: it goes through the log."""
+"""The name of the only cluster-wide setting. CONFIG SET replicates it through the log."""
 _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
 
@@ -154,7 +154,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def events_of(argv: list[bytes]) -> bytes | None:
-    """Return which keyspace events a CONFIG SET asks for, or None."""
+    """Return the value that a CONFIG SET gives to `notify-keyspace-events`; None if it gives none."""
     if argv[1].upper() != b"SET":
         return None
     pairs = zip(argv[2::2], argv[3::2], strict=False)
@@ -168,12 +168,12 @@ def _failed(name: bytes, reason: bytes) -> ErrorReply:
 
 
 def _rewrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Startup settings come from flags, environment variables and a file that this server only reads.
+    # CONFIG REWRITE always fails: a node only reads its flags, environment variables and config file.
     return _NO_FILE
 
 
 def _reset_statistics(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # INFO's counters are not reset: monitoring could hardly tell a reset from a restart.
+    # CONFIG RESETSTAT does nothing, because monitoring tools could mistake reset counters for a restart.
     return OK
 
 

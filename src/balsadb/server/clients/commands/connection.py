@@ -17,10 +17,11 @@ from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.context.replies import PONG, shown, word
 
 REDIS_VERSION: Final = b"7.4.1"
-"""The Redis version whose commands and replies this server follows; clients enable features by it."""
+"""The Redis version that this server reports and is compatible with. Clients use it to detect features."""
 REDIS_MODE: Final = b"standalone"
-"""Not "cluster": clients that check this would reject multi-key commands across slots, which work here.
-Cluster-aware clients use CLUSTER SLOTS and `cluster_enabled`, and find a cluster."""
+"""The mode that INFO and HELLO report. With "cluster", some clients would reject multi-key commands across
+slots, which work here. Cluster-aware clients still detect a cluster, by CLUSTER SLOTS and
+`cluster_enabled`."""
 
 TOO_MANY_CLIENTS: Final = ErrorReply(b"ERR max number of clients reached")
 
@@ -83,9 +84,9 @@ def readwrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def auth(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """AUTH [username] password, on a node without users.
+    """AUTH [username] password, on a connection without a password checker (`Logins`).
 
-    On a node with users the connection checks the password; see `read_login` and `logged_in`.
+    With a checker this handler is bypassed, and the connection calls `read_login` and `logged_in` itself.
     """
     login = read_login(argv)
     return _log_in(client, view, login) if isinstance(login, Login) else login
@@ -139,7 +140,7 @@ def _greet(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
-    """Return the user of AUTH, the password, and the name of SETNAME, as far as they are given."""
+    """Parse HELLO's options into a dict with the user name, password and client name, where given."""
     options: dict[bytes, bytes] = {}
     at = 2
     while at < len(argv):

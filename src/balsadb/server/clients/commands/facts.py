@@ -16,7 +16,7 @@ Facts: TypeAlias = dict[str, Any]
 
 
 def node_facts(status: NodeStatus) -> Facts:
-    """Return the first fields of RAFT STATUS; `introspection.py` has the rest."""
+    """Return the Raft state fields of RAFT STATUS. `Introspection.figures` provides the other fields."""
     configuration = status.configuration
     return {
         "id": status.id,

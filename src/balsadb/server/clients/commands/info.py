@@ -1,4 +1,4 @@
-"""INFO and ROLE: the node in the form that Redis' tools read."""
+"""INFO and ROLE: the node's status in the format that Redis tools expect."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from balsadb.server.clients.context.replies import word
 from balsadb.version import __version__
 
 Fields: TypeAlias = list[tuple[str, str | int]]
-"""Lines of a section in the order printed."""
+"""The (name, value) lines of one INFO section, in output order."""
 
 _SYSTEM: Final = f"{platform.system()} {platform.release()} {platform.machine()}"
 _PAGE_BYTES: Final = resource.getpagesize()
@@ -69,7 +69,7 @@ def role(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def raft_role(status: NodeStatus) -> str:
-    """Return the role as shown: a learner is named as such, although it follows like a follower."""
+    """Return the node's Raft role for display, which is "learner" if the node is a learner."""
     return "learner" if status.id in status.configuration.learners else status.role
 
 
@@ -132,7 +132,7 @@ def peak_bytes() -> int:
 
 
 def swapped_bytes() -> int:
-    """Return how much of the process is swapped out; 0 where the system does not tell."""
+    """Return the bytes of the process that are swapped out; 0 if the OS does not report them."""
     try:
         with open("/proc/self/status", "rb") as file:
             lines = dict(line.split(b":", 1) for line in file)
@@ -229,7 +229,7 @@ def _errors(status: NodeStatus, view: NodeView) -> Fields:
 
 
 def _cluster(status: NodeStatus, view: NodeView) -> Fields:
-    # Cluster-aware clients ask this before CLUSTER SLOTS.
+    # Cluster-aware clients check `cluster_enabled` before they send CLUSTER SLOTS.
     return [("cluster_enabled", 1)]
 
 
@@ -271,7 +271,7 @@ def _replicas(status: NodeStatus) -> list[Site]:
 
 
 def _master(status: NodeStatus) -> Site | None:
-    """Return the other node that is or was the leader; None when there is none to name."""
+    """Return the current or last known leader; None if that is this node or no leader is known."""
     first = head(status)
     return next((site for site in sites(status) if site.id == first != status.id), None)
 

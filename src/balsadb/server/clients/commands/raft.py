@@ -1,9 +1,10 @@
 """RAFT: the operator's commands for consensus status and membership.
 
-STATUS answers a map with the names of `facts.node_facts` and `introspection.Introspection.figures`, MEMBERS
-a list of maps with those of `facts.member_facts`. `matched_index` is known to the leader alone, and 0 when
-unknown. `docs/monitoring.md` explains all names. Truth values are 1 and 0, in RESP2 and RESP3 alike. ADD,
-REMOVE, REPLACE and TRANSFER are answered by `replica.changes`: +OK when all is done.
+STATUS replies with a map of the fields of `facts.node_facts` and `Introspection.figures`. MEMBERS replies
+with one map per member, with the fields of `facts.member_facts`. `docs/monitoring.md` explains all fields.
+Only the leader knows the `matched_index` of other members; elsewhere it is 0. Booleans are 1 and 0, in RESP2
+and RESP3 alike. `replica.changes` answers ADD, REMOVE, REPLACE and TRANSFER, with +OK once the change is
+complete.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Unreachable: the dispatcher sends these to the replica.
+    # Unreachable: the dispatcher sends ADD, DIGEST, REMOVE, REPLACE and TRANSFER to the replica.
     return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 

@@ -20,5 +20,5 @@ def save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def shutdown(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """SHUTDOWN."""
+    """SHUTDOWN fails with a hint to send SIGTERM instead."""
     return _NO_SHUTDOWN

@@ -1,9 +1,9 @@
 """SENTINEL: every node also answers as a Redis Sentinel that watches this cluster.
 
-Clients ask a Sentinel for "the master" and connect to the address it returns. This node returns the leader
-while it is in contact with it (`dispatcher.py` confirms that first). During an election it returns itself: it
-is reachable, accepts every command, and holds it for the next leader. A real Sentinel would keep returning
-the dead master.
+Clients ask a Sentinel for "the master" and connect to the address in the reply. A node replies with the
+leader's address while it is connected to the leader; `dispatcher.py` first confirms the leader with a
+linearizable read. During an election the node replies with its own address, because it accepts every command
+and holds it for the next leader. A real Sentinel would keep returning the dead master.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ SWITCH_MASTER: Final = b"+switch-master"
 _NO_SUCH_MASTER: Final = ErrorReply(b"ERR No such master with that name")
 
 _OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
-"""A handler for a subcommand about one master; its name is already validated."""
+"""A handler for a SENTINEL subcommand that takes a master name. The name is already validated."""
 
 
 def master(status: NodeStatus) -> Site:
-    """Return the node that clients should connect to: the leader, or this node if none is reachable."""
+    """Return the node that clients should connect to: the leader if it is reachable, else this node."""
     found = sites(status)
     leader = next((site for site in found if site.id == status.leader and site.port and site.connected), None)
     return leader or next(site for site in found if site.id == status.id)
@@ -51,7 +51,7 @@ def _address(status: NodeStatus, name: bytes) -> Reply:
 
 
 def _serves(status: NodeStatus, site: Site) -> bool:
-    """Tell whether there is a leader, or can be one soon."""
+    """Tell whether `site` is the leader, or this node has loaded its log and reaches a majority."""
     return site.id == status.leader or (not status.loading and _usable(status) >= _majority(status))
 
 
@@ -101,7 +101,7 @@ def _sentinels(status: NodeStatus, name: bytes) -> Reply:
 
 
 def _described(name: bytes, site: Site, flags: bytes, *more: tuple[Reply, Reply]) -> Reply:
-    """Return the fields of a Sentinel's server description that have a meaning here."""
+    """Describe a node as Sentinel describes a server, omitting the fields that don't apply to BalsaDB."""
     return MapReply(
         [
             (b"name", name),
@@ -123,7 +123,7 @@ def _majority(status: NodeStatus) -> int:
 
 
 def _usable(status: NodeStatus) -> int:
-    """Return how many voters this node is connected to, itself among them."""
+    """Return the number of voters that this node is connected to, counting itself if it is a voter."""
     voters = status.configuration.voters
     return sum(site.connected for site in sites(status) if site.id in voters)
 

@@ -25,14 +25,14 @@ class Container:
     """A command that only groups its subcommands."""
 
     def __init__(self, name: bytes, handlers: Mapping[bytes, Handler]) -> None:
-        """`handlers` holds all subcommands of the table but HELP, by their names in upper case."""
+        """`handlers` maps each of the command's subcommands except HELP, in upper case, to its handler."""
         self.name: Final = name
-        """In upper case."""
+        """The container command's name, in upper case."""
         self.handlers: Final = {**handlers, b"HELP": self._help}
         self._subcommands: Final = {
             subcommand.name: (subcommand, self.handlers[subcommand.name])
             for subcommand in COMMANDS[name].subcommands
-            if subcommand.name in self.handlers  # a test checks that none is missing
+            if subcommand.name in self.handlers  # a test checks that every subcommand has a handler
         }
 
     def run(self, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

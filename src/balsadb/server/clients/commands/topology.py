@@ -26,7 +26,7 @@ class Site(msgspec.Struct, frozen=True):
 
     id: NodeId
     redis_id: bytes
-    """40 hex digits: the cluster's id and the node's."""
+    """The node id for Redis clients: 32 hex digits of the cluster id, then 8 of the member's id."""
     host: bytes
     """Empty until the member has announced its client address."""
     port: int
@@ -34,13 +34,15 @@ class Site(msgspec.Struct, frozen=True):
     peer_port: int
     learner: bool
     connected: bool
-    """True for this node itself, and for all peers if the node does not report its connections."""
+    """Whether this node is connected to the member. Also True for this node itself, and if
+    `NodeStatus.connected` is unknown."""
     offset: Index
-    """The member's match index if this node knows it, else 0."""
+    """The replication offset shown to clients: the applied index for this node, the match index for another
+    member, and 0 if the match index is unknown."""
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Split `host:port` or `[v6]:port`. What is empty or can't be split gives an empty host and port 0."""
+    """Split `host:port` or `[v6]:port` into host and port. An empty or invalid address gives `("", 0)`."""
     try:
         return parse_address(address)
     except UsageError:
@@ -48,22 +50,22 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def redis_id(status: NodeStatus, node: NodeId) -> bytes:
-    """Return a node's 40-digit hex ID for Redis clients; the cluster part is zeros while it is unknown."""
+    """Return a node's 40-digit hex id for Redis clients. An unknown cluster id is written as zeros."""
     cluster = status.cluster_id[:32].rjust(32, "0")
     return f"{cluster}{node & 0xFFFF_FFFF:08x}".encode()
 
 
 def sites(status: NodeStatus) -> list[Site]:
-    """Return all members by id; this node among them, even while it is not a member."""
+    """Return all members sorted by id, including this node even if it is not a member."""
     everyone = {*status.configuration.everyone(), status.id}
     return [_site(status, node) for node in sorted(everyone)]
 
 
 def ranked(status: NodeStatus) -> list[Site]:
-    """Return the members that clients can be sent to, the leader first, then by id.
+    """Return the members whose client address is known: the leader first, then the others by id.
 
-    During an election the leader known last stays first, and before the first election this node itself:
-    clients take an empty or refused answer for "not a cluster" and give up.
+    During an election the last known leader comes first, and before the first election this node does. There
+    must always be a master, because clients take an empty or error reply to mean "not a cluster".
     """
     known = [site for site in sites(status) if site.port]
     first = head(status)
@@ -71,8 +73,7 @@ def ranked(status: NodeStatus) -> list[Site]:
 
 
 def head(status: NodeStatus) -> NodeId:
-    """Return the node that is presented as the master: the leader, else the last one known, else this
-    node."""
+    """Return the node presented as the master: the leader, else the last known leader, else this node."""
     for node in (status.leader, status.last_leader):
         if node != NO_NODE and (node == status.id or _client_address(status, node)):
             return node
@@ -83,7 +84,7 @@ def _site(status: NodeStatus, node: NodeId) -> Site:
     host, port = split_address(_client_address(status, node))
     peer_host, peer_port = split_address(_peer_address(status, node))
     if port and host in _WILDCARDS:
-        # The member listens on a wildcard address, so its peer host is more useful to clients.
+        # A client can't connect to a wildcard address, so use the host of the member's peer address.
         host = peer_host
     itself = node == status.id
     return Site(

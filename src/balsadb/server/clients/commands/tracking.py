@@ -13,7 +13,7 @@ from balsadb.server.clients.context.client_state import ClientState, Mode, Track
 from balsadb.server.clients.context.replies import shown, word
 
 PREFIXES_MAX: Final = 64
-"""Prefixes of one client: each changed key is compared with all."""
+"""Limit on the BCAST prefixes of one client, since each changed key is compared with all of them."""
 PREFIXES_BYTES_MAX: Final = 64 * 1024
 """Limit on the total size of one client's prefixes."""
 _MODES: Final = {b"BCAST": Mode.BCAST, b"OPTIN": Mode.OPTIN, b"OPTOUT": Mode.OPTOUT}
@@ -78,7 +78,7 @@ class _Options:
         self.redirect = number
 
     def mode(self, former: TrackingState | None) -> Mode:
-        """Return the tracking mode; raise CommandFailed if it conflicts with the client's current one."""
+        """Return the requested tracking mode; raise CommandFailed if it conflicts with the current mode."""
         if self.prefixes and Mode.BCAST not in self.modes:
             raise CommandFailed(_PREFIX_WITHOUT)
         if former is not None and (former.mode is Mode.BCAST) != (Mode.BCAST in self.modes):

@@ -30,15 +30,15 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A node's status at one moment."""
 
     id: NodeId
-    """This node."""
+    """This node's id."""
     role: str
-    """leader, follower, candidate or pre-candidate. Whether it is a learner follows from `configuration`."""
+    """leader, follower, candidate or pre-candidate. A learner is a follower here; see `configuration`."""
     term: Term
     """Current term."""
     leader: NodeId
     """Leader of the current term as far as this node knows; `NO_NODE` during an election."""
     configuration: Configuration
-    """The members of the cluster. A member's `client_address` is empty until it has announced one."""
+    """The members of the cluster. A member's `client_address` is empty until the member has announced it."""
     client_address: str
     """host:port that is advertised to clients (`--advertise`, else `--listen`)."""
     commit_index: Index
@@ -51,15 +51,16 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     durable_index: Index = 0
     """Last index known to be on this node's disk."""
     snapshot_index: Index = 0
-    """Index of the newest snapshot; 0 when there is none."""
+    """Log index of the last durable checkpoint; 0 if there is none."""
     last_leader: NodeId = NO_NODE
-    """The leader known last, kept through elections; `NO_NODE` only before the first one was heard of."""
+    """The last known leader, which stays set during elections; `NO_NODE` until this node has seen a
+    leader."""
     peer_address: str = ""
     """host:port on which other servers reach this node."""
     http_address: str = ""
-    """host:port at which the HTTP port listens; empty: there is none."""
+    """host:port of the HTTP port; empty if the node has no HTTP port."""
     master_names: tuple[bytes, ...] = (b"mymaster",)
-    """Names of the one master that clients of Redis Sentinel find here."""
+    """The master names under which Sentinel clients find this cluster (`--master-names`)."""
     cluster_id: str = ""
     """The cluster's id as hex digits; empty until the first leader has generated it."""
     connected: frozenset[NodeId] | None = None
@@ -67,15 +68,16 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     matched: Mapping[NodeId, Index] = {}
     """On a leader, the match index of each follower. Empty on other nodes."""
     loading: bool = False
-    """True until the log found at start has been applied."""
+    """True until the node has replayed the log that it found at startup."""
     ready: bool = True
     """True when this node can serve (what /readyz says)."""
     admitted: bool = True
-    """False while this data directory may not vote, because another may have voted under its id (rule W5)."""
+    """False while this node may not vote, because it may already have voted with another data directory (rule
+    W5)."""
     unready: str | None = None
     """Why the node is not ready; None when it is."""
     keys: int = 0
-    """Keys in the database; a key that was overwritten lately without being read may count twice."""
+    """Estimated number of keys. A key that was recently overwritten without being read may count twice."""
     keys_by_database: tuple[int, ...] = ()
     """Number of keys in each database."""
     keys_by_type: Mapping[str, int] = {}
@@ -87,7 +89,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     alarms: int = 0
     """Entries that were applied as no-ops because their payload was malformed (rule S4). Should be 0."""
     copies: tuple[NodeId, ...] = ()
-    """Nodes for which a second process with a copied data directory was recently rejected (rule W5)."""
+    """Nodes that recently ran twice: a second process with a copy of the node's data directory tried to
+    connect and was rejected (rule W5)."""
     uptime_ms: Millis = 0
     """Time since this process started."""
     boot: int = 0
@@ -99,7 +102,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     connections_received: int = 0
     """Client connections accepted since the start."""
     commands_processed: int = 0
-    """Client commands answered since the start."""
+    """Number of client commands received since startup."""
 
 
 class IdleLimit(Protocol):
@@ -111,7 +114,7 @@ class IdleLimit(Protocol):
 
 
 class RegistryView(Protocol):
-    """The part of `ClientRegistry` that commands use; the members are documented there."""
+    """The part of `ClientRegistry` that command handlers use. See that class for the documentation."""
 
     clients_max: int
     counts: CommandCounts
@@ -150,16 +153,16 @@ class NodeView(Protocol):
         ...
 
     def figures(self) -> Mapping[str, Any]:
-        """Return the node's rate, size and usage metrics under the names that RAFT STATUS shows."""
+        """Return the latency, size and disk usage metrics of RAFT STATUS, by field name."""
         ...
 
     def silent_ms(self) -> Mapping[NodeId, Millis | None]:
-        """Return the time since each other member was last heard from; None if not since startup."""
+        """Return the time since each other member was last seen; None for one not seen since startup."""
         ...
 
     @property
     def registry(self) -> RegistryView:
-        """The node's connections and the services that belong to them."""
+        """The node's client connections, with their subscriptions, key tracking, monitors and slow log."""
         ...
 
     def memory(self) -> Mapping[str, int]:
@@ -167,12 +170,12 @@ class NodeView(Protocol):
         ...
 
     def tallies(self) -> Mapping[str, int]:
-        """Return the counters that INFO shows, under its names."""
+        """Return the counters that INFO shows, by field name."""
         ...
 
     @property
     def settings(self) -> Settings:
-        """Settings of Redis that are kept for CONFIG GET."""
+        """The Redis settings that have no effect here and are stored only for CONFIG GET."""
         ...
 
     @property
@@ -182,7 +185,7 @@ class NodeView(Protocol):
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys that commands are blocked on, and of those whose deletion unblocks one."""
+        """The number of keys with blocked commands, and how many of them unblock a command if deleted."""
         ...
 
     @property
@@ -191,7 +194,7 @@ class NodeView(Protocol):
         ...
 
     def keys(self) -> Iterable[bytes]:
-        """Iterate over the keys of the applied state. Used only while they are few, see `cluster.py`."""
+        """Iterate over the keys of the applied state. Callers first check `cluster.SCANNED_KEYS_MAX`."""
         ...
 
     def take_snapshot(self) -> None:

@@ -56,11 +56,10 @@ class TrackingState:
 
 
 class ClientState:
-    """One client connection, without its socket.
+    """The state of one client connection, without its socket.
 
-    The registry makes one per connection, and the connection keeps its counters up to date. Commands
-    change only `name`, `lib_name`, `lib_version`, `resp3`, `replies`, `database`, `readonly`, `no_evict`,
-    `no_touch` and `user`.
+    `ClientRegistry` creates it. The connection updates its timestamps and counters, and commands such as
+    SELECT, HELLO and CLIENT change its options.
     """
 
     __slots__ = (
@@ -93,7 +92,7 @@ class ClientState:
 
     def __init__(self, id: int, address: str = "", *, local_address: str = "", created_ms: int = 0) -> None:
         self.id = id
-        """Unique on this node while the process lives; 1 or greater."""
+        """The CLIENT ID: 1 or greater, and never reused within this process."""
         self.address = address
         """host:port of the client's end."""
         self.local_address = local_address
@@ -101,12 +100,13 @@ class ClientState:
         self.created_ms = created_ms
         """Wall time at which the connection was accepted."""
         self.last_command_ms = created_ms
-        """Wall time of the last command, for `idle` in CLIENT LIST; set once per chunk of input."""
+        """Wall time of the last command, for `idle` in CLIENT LIST. Set once per group of pipelined
+        commands."""
         self.last_command = b""
-        """Name of the last command as the client wrote it. Empty before the first command and after an
-        unknown one, whose name might be a password or very long."""
+        """Name of the last command as the client wrote it. Empty before the first command, and after an
+        unknown command, whose name might be a password or very long."""
         self.subcommand = b""
-        """The last locally answered container command with its subcommand, such as `CLIENT|LIST`."""
+        """The last subcommand that the node answered locally, with its command, such as `CLIENT|LIST`."""
         self.user = b"default"
         """The authenticated user; empty if the client still has to log in."""
         self.born = 0
@@ -114,7 +114,7 @@ class ClientState:
         self.failed_logins = 0
         """Number of wrong passwords sent on this connection."""
         self.queued = -1
-        """Commands queued in an open MULTI; -1 outside of one."""
+        """Number of commands queued since MULTI; -1 if no transaction is open."""
         self.name = b""
         """Set by CLIENT SETNAME; empty when there is none."""
         self.lib_name = b""
@@ -132,7 +132,7 @@ class ClientState:
         self.subscribed_bytes = 0
         """Memory of the client's subscriptions."""
         self.tracking: TrackingState | None = None
-        """Options of CLIENT TRACKING; None when it is off. `Tracking.end` clears it."""
+        """The options of CLIENT TRACKING; None while tracking is off."""
         self.monitoring = False
         """True after MONITOR."""
         self.held_bytes = 0
@@ -140,13 +140,13 @@ class ClientState:
         self.readonly = False
         """True after READONLY: reads may be served from this node's own, possibly stale, state (rule R4)."""
         self.no_evict = False
-        """CLIENT NO-EVICT; remembered and shown, without effect: this server evicts no clients."""
+        """The flag of CLIENT NO-EVICT. CLIENT LIST shows it, but it has no effect."""
         self.no_touch = False
-        """CLIENT NO-TOUCH; remembered and shown, without effect: keys carry no access times."""
+        """The flag of CLIENT NO-TOUCH. CLIENT LIST shows it, but it has no effect: keys have no access
+        times."""
 
     def reset(self) -> None:
-        """Undo what commands have set, for RESET. The ID, counters and user stay; the connection decides
-        about the user."""
+        """Restore the default options, for RESET. The ID, counters and logged-in user are not changed."""
         self.name = b""
         self.resp3 = False
         self.database = 0

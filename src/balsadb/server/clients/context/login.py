@@ -25,7 +25,7 @@ class Login:
     def refuse_open(self) -> ErrorReply | None:
         """Return the error, if any, for an AUTH as `default` when that user needs no password.
 
-        Any password is accepted then. But `AUTH password` without a name shows that the client expects one to
-        be required, so it fails as in Redis.
+        Any password is accepted then. But a client that sends `AUTH password` without a user name expects the
+        server to require a password, so that form fails, as in Redis.
         """
         return NO_PASSWORD if len(self.argv) == 2 else None

@@ -10,9 +10,10 @@ from balsadb.kv.protocol.reply import ErrorReply, Status
 PONG: Final = Status(b"PONG")
 
 SHOWN_BYTES_MAX: Final = 128
-"""Bytes of a client's argument that an error reply quotes, as in Redis."""
+"""An error reply quotes at most this many bytes of a client's argument, as in Redis."""
 WORD_BYTES_MAX: Final = 64
-"""No option, subcommand or section name is longer, so longer arguments are not converted to upper case."""
+"""Upper bound on the length of option, subcommand and INFO section names. A longer argument can't be such a
+name, so it is not converted to upper case."""
 _INSTEAD: Final = {
     b"MIGRATE": b"a log entry can't wait for another server: use DUMP and RESTORE, or balsadb export",
     b"RESTORE-ASKING": b"every node has all keys, so no slot ever moves: use RESTORE",
@@ -36,12 +37,12 @@ def unknown_command(argv: list[bytes]) -> ErrorReply:
 
 
 def word(argument: bytes) -> bytes:
-    """Return an option name in upper case. An argument too long to be one is only truncated."""
+    """Convert an argument to upper case for matching option names; truncate an overlong one instead."""
     if len(argument) > WORD_BYTES_MAX:
         return argument[: WORD_BYTES_MAX + 1]
     return argument.upper()
 
 
 def is_plain(text: bytes) -> bool:
-    """Return whether `text` has only visible ASCII, as names in CLIENT LIST's line format must."""
+    """Return whether `text` is printable ASCII without spaces, as CLIENT LIST's format requires of names."""
     return not text or (text.isascii() and min(text) > 32 and max(text) < 127)

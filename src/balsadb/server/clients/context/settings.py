@@ -2,7 +2,7 @@
 
 Most of them tune Redis' memory layout or background work. Each node validates them and keeps them in memory
 for CONFIG GET; nothing else reads them. Settings that would promise something untrue, such as a memory limit
-or no persistence, are not among them: see `commands.config`.
+or no persistence, are not stored here; `commands.config` rejects changes to those.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Number:
     """Whether units such as `kb` are understood."""
 
     def parse(self, text: bytes) -> bytes:
-        """Return a value as CONFIG GET shows it."""
+        """Validate a value and return it as CONFIG GET shows it. Raises BadSettingError."""
         if self.memory:
             found = _MEMORY.fullmatch(text)
             if found is None:
@@ -67,7 +67,7 @@ class Choice:
     words: tuple[bytes, ...] = (b"yes", b"no")
 
     def parse(self, text: bytes) -> bytes:
-        """Return a value as CONFIG GET shows it."""
+        """Validate a value and return it as CONFIG GET shows it. Raises BadSettingError."""
         if text.lower() in self.words:
             return text.lower()
         if self.words == (b"yes", b"no"):
@@ -78,11 +78,11 @@ class Choice:
 Setting: TypeAlias = Number | Choice
 
 TRACKED_KEYS: Final = Number(1_000_000)
-"""`tracking-table-max-keys`. Unlike the settings in `WITHOUT_EFFECT`, this and the next two take effect."""
+"""Default and range of `tracking-table-max-keys`, which does take effect, unlike `WITHOUT_EFFECT`."""
 SLOWER_THAN_US: Final = Number(10_000, least=-1)
-"""`slowlog-log-slower-than`."""
+"""Default and range of `slowlog-log-slower-than`."""
 SLOW_COMMANDS: Final = Number(128)
-"""`slowlog-max-len`."""
+"""Default and range of `slowlog-max-len`."""
 
 _POLICIES: Final = (
     *(b"volatile-lru", b"volatile-lfu", b"volatile-random", b"volatile-ttl"),
@@ -114,15 +114,15 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lazyfree-lazy-server-del": Choice(b"no"),
     b"lazyfree-lazy-user-del": Choice(b"no"),
     b"lazyfree-lazy-user-flush": Choice(b"no"),
-    # Redis' eviction at `maxmemory`, which never happens here. But an LFU policy turns on
-    # `server.clients.services.hotkeys`.
+    # Redis' eviction at `maxmemory`. BalsaDB never evicts keys, but an LFU policy enables the access counts
+    # of OBJECT FREQ (`server.clients.services.hotkeys`).
     b"lfu-decay-time": Number(1, most=_INT_MAX),
     b"lfu-log-factor": Number(10, most=_INT_MAX),
     b"maxmemory-policy": Choice(b"noeviction", _POLICIES),
     b"maxmemory-samples": Number(5, least=1, most=64),
     # Redis' per-command timing for LATENCY HISTOGRAM.
     b"latency-tracking": Choice(b"no"),
-    # When Redis lets other clients interrupt a script. Here scripts have a limit of their own.
+    # The time after which Redis lets other clients kill a script. BalsaDB limits scripts without it.
     b"busy-reply-threshold": Number(5000),
 }
 """Settings that are stored but ignored, validated as Redis 7.4 does."""
@@ -139,7 +139,7 @@ ALIASES: Final[Mapping[bytes, bytes]] = {
 
 
 class Settings:
-    """The values that one node keeps."""
+    """One node's current values of the settings in `WITHOUT_EFFECT`."""
 
     def __init__(self) -> None:
         self._values: dict[bytes, bytes] = {
@@ -147,7 +147,7 @@ class Settings:
         }
 
     def shown(self) -> dict[bytes, bytes]:
-        """Return all values by name, and by their old names as well."""
+        """Return all values by setting name, including the old names in `ALIASES`."""
         return {**self._values, **{old: self._values[name] for old, name in ALIASES.items()}}
 
     def update(self, values: Mapping[bytes, bytes]) -> None:

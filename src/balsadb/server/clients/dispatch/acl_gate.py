@@ -1,8 +1,9 @@
 """Permission checks between a connection's input and its dispatcher.
 
-Commands of `default`, who may do everything, go straight to the dispatcher at no extra cost. Those of other
-users pass an `AclGate`, and those of an unauthenticated connection an `AuthGate`. The gate is chosen when the
-user changes, not per command, and the dispatcher keeps its MULTI and WATCH state across that change.
+The user `default` has all permissions, so its commands go straight to the dispatcher. Commands of other users
+pass through an `AclGate`, and commands of an unauthenticated connection through an `AuthGate`. The gate is
+chosen when the user changes, not per command, and the dispatcher keeps its MULTI and WATCH state across that
+change.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
 
 CHECKED_COMMANDS_MAX: Final = 256
-"""Commands that the gate checks for one group. Limited because the dispatcher may accept only the first."""
+"""Limit on the commands checked in one call. The dispatcher may consume only the first of them, and the rest
+are then checked again."""
 
 NOT_LOGGED_IN: Final = ErrorReply(b"NOAUTH Authentication required.")
 _HELLO_WITHOUT: Final = ErrorReply(
@@ -50,7 +52,7 @@ def dispatch_for(
 
 
 class AclGate:
-    """Rejects commands that the user may not run by this node's copy of the ACL, and tags the rest.
+    """Rejects commands that this node's copy of the ACL forbids, and tags the others with their user.
 
     This check is final only for commands that the node answers locally. The state machine checks the others
     again: reads when they are served, writes at their position in the log (rule S7).
@@ -59,17 +61,17 @@ class AclGate:
     __slots__ = ("_born", "_dispatcher", "_user", "_users")
 
     def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher) -> None:
-        """Bind to the user who has just logged in; a later user of the same name is a different one."""
+        """Bind the gate to the user who has just logged in, and not to a later user of the same name."""
         self._users = users
         self._user, self._born = state.user, state.born
         self._dispatcher = dispatcher
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
-        """Dispatch the commands before the first forbidden one, or reject that one if it comes first."""
+        """Dispatch the commands up to the first forbidden one. If the very first is forbidden, reject it."""
         account = self._users.find(self._user, self._born)
         assert account is not None
         if not account.user.on:
-            # As Redis does to the connections of a deleted user.
+            # The user was deleted or disabled. Close the connection, as Redis does for a deleted user.
             group = self._dispatcher.refuse(commands[0], NOT_LOGGED_IN)
             group.closing = True
             return group
@@ -79,7 +81,7 @@ class AclGate:
             if refusal is not None:
                 if not allowed:
                     return self._dispatcher.refuse(argv, refusal)
-                break  # it begins the next group
+                break  # the forbidden command is rejected by the next call
             allowed.append(argv)
         return self._dispatcher.dispatch(allowed, self._user, self._born)
 
@@ -94,7 +96,7 @@ class AuthGate:
         self._counts = counts
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
-        """Dispatch the first command."""
+        """Handle only the first command: AUTH, HELLO, QUIT or RESET; anything else gets NOAUTH."""
         argv, state = commands[0], self._state
         group = CommandGroup(state)
         group.taken, group.ended = 1, True

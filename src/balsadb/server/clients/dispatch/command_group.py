@@ -16,7 +16,7 @@ from balsadb.server.clients.context.client_state import ClientState, TrackingSta
 from balsadb.server.clients.context.login import Login
 from balsadb.server.telemetry.counters import CommandCounts
 
-# Cached here: looking up an enum member costs as much as counting a command.
+# Enum members are cached in globals, because looking one up for every command is measurably slow.
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
 _SCRIPTING: Final = b"scripting"
@@ -24,12 +24,12 @@ _ASK: Final = RequestKind.READ
 
 
 LOCAL_NS_MAX: Final = 2_000_000
-"""A group ends once its locally answered commands have taken this long, so that other clients are served.
-Without this limit 250 KB of input could cause many seconds of work (bad input 16)."""
+"""Time limit for the locally answered commands of one group; then the group ends and other clients are
+served. Without it, 250 KB of input could cause many seconds of work (case 16 in docs/bad-inputs.md)."""
 
 
 class ReadTransaction:
-    """A read-only MULTI/EXEC. It needs no log entry unless something else in its group needs the replica."""
+    """A read-only MULTI/EXEC. It is served as a read, unless its group has other commands for the replica."""
 
     __slots__ = ("commands",)
 
@@ -38,7 +38,7 @@ class ReadTransaction:
 
 
 class ClusterCommand:
-    """A membership change, leadership transfer or WAIT, which the state machine does not run."""
+    """A membership change, leadership transfer or WAIT: a command for the replica, not the state machine."""
 
     __slots__ = ("argv",)
 
@@ -56,13 +56,14 @@ class UserChange:
 
 
 class LocalReplies:
-    """The replies of a group that the node makes without the replica."""
+    """The replies to those commands of a group that the node answers without the replica."""
 
     __slots__ = ("_encoded_error", "_until_ns", "error", "literals")
 
     def __init__(self) -> None:
         self.literals: list[tuple[int, bytes]] = []
-        """(number of replica replies before it, encoded reply)."""
+        """The encoded local replies, each preceded by its position: the number of replica replies before
+        it."""
         self.error: ErrorReply | None = None
         """The latest error reply."""
         self._encoded_error = b""
@@ -71,7 +72,7 @@ class LocalReplies:
         """Deadline for making local replies; 0 until `out_of_time` is first called."""
 
     def add(self, position: int, reply: Reply, resp3: bool) -> None:
-        """Encode a reply that follows `position` replies of the replica."""
+        """Encode and store a local reply, to be sent after the first `position` replies of the replica."""
         if type(reply) is not ErrorReply:
             self.literals.append((position, encode_reply(reply, resp3)))
             return
@@ -89,10 +90,10 @@ class LocalReplies:
 
 
 class CommandGroup:
-    """Consecutive commands of one client that become at most one request.
+    """Consecutive commands of one client that become at most one request to the replica.
 
-    One is made for every chunk of input, so it holds directly only what a plain GET or SET needs. Everything
-    else is in `local` and `special`, which are usually None.
+    A group is created for every chunk of input, so it must be cheap: state that a plain GET or SET does not
+    need is in `local` and `special`, which are usually None.
     """
 
     __slots__ = (
@@ -118,23 +119,25 @@ class CommandGroup:
     )
 
     def __init__(self, state: ClientState) -> None:
-        # The content.
+        # The commands and the local replies.
         self.writes: list[list[bytes]] = []
         """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
-        """(number of `writes` before it, command)."""
+        """The reads, each preceded by its position: the number of `writes` before it."""
         self.special: ReadTransaction | ClusterCommand | UserChange | Login | None = None
-        """Takes the place of `writes` and `reads`. All but a `ReadTransaction` are alone in their group."""
+        """A command that needs special handling and is in neither `writes` nor `reads`. Except for a
+        `ReadTransaction`, it is the only command of its group."""
         self.local: LocalReplies | None = None
         """The replies that need no replica; None until the first local command."""
 
-        # What the replica is told about the content.
+        # Properties of the commands, which are copied into the request.
         self.answers = 0
         """Number of replies that the replica has to give."""
         self.size = 0
         """Bytes of all arguments."""
         self.asker: tuple[bytes, int, int] | None = None
-        """The caller's user name, creation index and database; None for `default` in database 0 (rule S7)."""
+        """The user's name, the log index at which that user was created, and the selected database. None for
+        `default` in database 0 (rule S7)."""
         self.costly = False
         """True when the last command scans many keys; the group ends with it."""
         self.scripts = False
@@ -157,7 +160,8 @@ class CommandGroup:
         self.ended = False
         """True when the commands that follow belong to another group."""
         self.then: Callable[[Reply], Reply] | None = None
-        """Turns the group's last reply into the one that the client gets. Later commands wait for it."""
+        """A function that turns the group's last reply into the reply that the client gets. If it is set, the
+        client's later commands wait until this group is answered."""
         self.closing = False
         """True when the connection is to be closed; later commands are ignored."""
 
@@ -178,7 +182,7 @@ class CommandGroup:
         """Add a command that the replica answers."""
         inner = lookup(inner_name(argv)) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
-            # A script may take long, so other clients are served between two.
+            # A script may be slow, so it ends the group, and other clients are served before the next script.
             self.scripts = self.ended = True
         if command.kind is _WRITE:
             self.writes.append(argv)
@@ -188,7 +192,7 @@ class CommandGroup:
                 self.costly = self.ended = True
         self.answers += 1
         size = self.size
-        for argument in argv:  # not `sum`, which takes ten times as long once this is compiled
+        for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
             size += len(argument)
         self.size = size
 
@@ -203,7 +207,7 @@ class CommandGroup:
         self.answers += 1
 
     def say(self, state: ClientState, counts: CommandCounts, reply: Reply) -> None:
-        """Add a locally made reply to the latest command."""
+        """Add the reply to the latest command, which the node has answered without the replica."""
         if type(reply) is ErrorReply:
             counts.refused(lookup(state.last_command), reply)
         if self.silent and type(reply) is not MultiReply:  # SUBSCRIBE's confirmations are never suppressed
@@ -211,7 +215,10 @@ class CommandGroup:
         self.local_replies().add(self.answers, reply, state.resp3)
 
     def stands_alone(self) -> bool:
-        """End the group. If the latest command is not its only one, put that back and return False."""
+        """End the group, and return whether the latest command is its only command.
+
+        If it is not, that command is left in the input to start the next group.
+        """
         self.ended = True
         if self.taken == 1:
             return True
@@ -219,12 +226,12 @@ class CommandGroup:
         return False
 
     def count_time(self) -> None:
-        """End the group if its local commands have used up their time; the first call starts the clock."""
+        """End the group if its local commands have taken `LOCAL_NS_MAX`. The first call starts the clock."""
         if self.local_replies().out_of_time():
             self.ended = True
 
     def log_transaction(self) -> None:
-        """Send a read-only transaction through the log after all, because other commands share its group."""
+        """Send the group's read-only transaction through the log, as other commands share the group."""
         transaction = self.special
         assert isinstance(transaction, ReadTransaction)
         header = [b"EXEC", b"%d" % len(transaction.commands)]
@@ -261,7 +268,8 @@ class CommandGroup:
         if isinstance(special, ReadTransaction):
             kind = RequestKind.STALE_READ if readonly else _ASK
             return Request(order, kind, special.commands, (), 1, self.size, transaction=True)
-        assert isinstance(special, ClusterCommand)  # the connection makes the requests of the other two
+        # `ClientConnection` builds the requests for a `Login` or `UserChange`.
+        assert isinstance(special, ClusterCommand)
         kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE
         request = Request(order, kind, [special.argv], (), 1, self.size)
         request.waits = self.waits
@@ -269,7 +277,7 @@ class CommandGroup:
 
 
 def names_of(request: Request) -> list[bytes]:
-    """Return the command name for each reply of a request, in the order in which the client sent them."""
+    """Return the command name for each reply of a request, in the order of the client's commands."""
     if request.transaction:
         return [EXEC]
     if request.kind is not RequestKind.WRITE:
@@ -285,7 +293,7 @@ def names_of(request: Request) -> list[bytes]:
             position, read = next(reads)
         argv = commands[place]
         names.append(_name(argv))
-        # A transaction is flat: its header says how many of the following commands are inside.
+        # A transaction is stored as a header with a count, followed by that many commands, and has one reply.
         inside = {EXEC: 1, ONCE_EXEC: 4}.get(argv[0])
         place += 1 if inside is None else 1 + int(argv[inside])
     names += [_name(argv) for start, argv in request.reads if start >= len(commands)]

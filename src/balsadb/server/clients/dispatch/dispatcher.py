@@ -1,4 +1,4 @@
-"""Turns a chunk of a connection's commands into a group, from which a request is made.
+"""Turns one connection's parsed commands into a `CommandGroup`, which becomes a request to the replica.
 
 A `Dispatcher` belongs to one connection. It splits the commands into writes, reads and replies that are known
 immediately, without touching a socket.
@@ -35,7 +35,7 @@ from balsadb.server.clients.dispatch.command_group import ClusterCommand, Comman
 from balsadb.server.clients.dispatch.transaction import Transactions
 from balsadb.server.telemetry.counters import UNKNOWN_COMMAND, CommandCounts
 
-# Cached here: looking up an enum member costs as much as counting a command.
+# Enum members are cached in globals, because looking one up for every command is measurably slow.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _TRANSACTION: Final = Kind.TRANSACTION
@@ -53,7 +53,7 @@ _ONLY_LISTENING: Final = (
 )
 
 CHANGES: Final = frozenset({b"ADD", b"REMOVE", b"REPLACE", b"TRANSFER"})
-"""Subcommands of RAFT whose outcome the whole cluster decides."""
+"""Subcommands of RAFT that change the membership or transfer leadership."""
 _WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
 """Commands that may carry a password."""
 _ONCE: Final = COMMANDS[b"ONCE"]
@@ -72,7 +72,7 @@ _RESET: Final = Status(b"RESET")
 
 
 def _unchanged(reply: Reply) -> Reply:
-    """Return the reply unchanged. As a group's `then`, this only makes later commands wait."""
+    """Return the reply unchanged. Used as `CommandGroup.then` to make later commands wait for the group."""
     return reply
 
 
@@ -89,7 +89,7 @@ class Dispatcher:
         log_out: Callable[[], None] | None = None,
         is_open: bool = True,
     ) -> None:
-        """`log_out` is called for RESET on a node that has users; without it no passwords are checked.
+        """`log_out` is called for RESET; if it is None, the connection has no password checks.
 
         `is_open` is True if `default` needs no password.
         """
@@ -117,7 +117,8 @@ class Dispatcher:
         counted = 0
         for argv in commands:
             command = lookup(argv[0])
-            if command is not running:  # the statistics are updated once per run of the same command
+            # The command counter is updated once for consecutive commands of the same name.
+            if command is not running:
                 if counted < group.taken:
                     self._counts.add(running, group.taken - counted)
                 running, counted = command, group.taken
@@ -159,13 +160,13 @@ class Dispatcher:
         return group
 
     def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
-        """Return whether this subcommand of a state machine command needs data that only the node has."""
+        """Return whether an OBJECT or MEMORY subcommand needs node-local data outside the state machine."""
         if command is _OBJECT:
             return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.key_frequency.counting
         return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _dispatch_subscribed(self, argv: list[bytes]) -> CommandGroup:
-        """Dispatch a command of a RESP2 subscriber. Few are allowed, since replies look like messages."""
+        """Dispatch a RESP2 subscriber's command. Most are rejected: replies would look like messages."""
         group = CommandGroup(self._state)
         group.taken, group.ended = 1, True
         command = lookup(argv[0])
@@ -191,7 +192,7 @@ class Dispatcher:
         group.waits, group.then = True, _unchanged
 
     def refuse(self, argv: list[bytes], refusal: ErrorReply) -> CommandGroup:
-        """Return the group of one command that its user may not run."""
+        """Return a group that rejects one command, for which the user lacks the ACL permission."""
         group = CommandGroup(self._state)
         if self._state.replies is not _ALL:
             self._suppress_replies(group, [argv])
@@ -202,7 +203,7 @@ class Dispatcher:
         return group
 
     def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
-        """Add a command that waits for the whole cluster. With `waits` it is a blocking command."""
+        """Add a membership change or leadership transfer; with `waits`, a WAIT or WAITAOF, which blocks."""
         if group.stands_alone():
             group.waits, group.then = waits, _unchanged if waits else None
             group.special = ClusterCommand(argv)
@@ -210,7 +211,7 @@ class Dispatcher:
             group.size = sum(map(len, argv))
 
     def _take_passwords(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Add an AUTH, HELLO or ACL. If it has to check or hash a password, later commands wait."""
+        """Add an AUTH, HELLO or ACL command. Later commands wait while a password is checked or hashed."""
         special: Login | UserChange | None = None
         if command.name != b"ACL":
             login = read_login(argv)
@@ -232,7 +233,8 @@ class Dispatcher:
         if group.answers == 0:
             group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
         elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
-            group.ended = True  # commands before READONLY, HELLO, SELECT or RESET keep the old settings
+            # READONLY, HELLO, SELECT or RESET has changed an option that is fixed per group.
+            group.ended = True
         about_keys = command.name == b"CLIENT" and word(argv[1]) in _TRACKING_OPTIONS
         if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
             group.ended = True
@@ -240,7 +242,7 @@ class Dispatcher:
 
     def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         if command.name == b"RAFT" and len(argv) <= 3 and argv[1].upper() == b"DIGEST":
-            # The digest is the one admin command that goes through the log (rule S8).
+            # RAFT DIGEST is the one admin command that goes through the log (rule S8).
             if len(argv) == 2:
                 group.add_write([b"RAFT.DIGEST"])
             else:
@@ -248,14 +250,16 @@ class Dispatcher:
         elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
             asked = [b"ACL." + word(argv[1]), *argv[2:]]
             if self._open and asked in _ABOUT_DEFAULT:
-                asked.append(b"nopass")  # the password of `default` is node configuration, not replicated
+                # The state machine can't know that `default` needs no password: that is node configuration.
+                asked.append(b"nopass")
             group.add_read(asked)
         elif command.name == b"CONFIG" and (events := events_of(argv)) is not None:
             reply = run(self._state, self._view, argv)
             if reply is not OK:
                 group.say(self._state, self._counts, reply)
                 return
-            kept = b"d" if self._view.events & FOLLOWED else b""  # for clients that follow changes
+            # Class `d` enables the change feed, which a CONFIG SET must not turn off.
+            kept = b"d" if self._view.events & FOLLOWED else b""
             group.add_write([b"CONFIG.EVENTS", events + kept])
             group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
@@ -266,14 +270,15 @@ class Dispatcher:
             # The random seed comes from here because the state machine must be deterministic (rule S4).
             group.add_read([b"RAFT.RANDOMKEY", urandom(8)])
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
-            # A leader that has just died must not be reported: this read waits until a quorum confirms it.
+            # SENTINEL must not report a leader that has just died, so first do a linearizable read, which
+            # makes a quorum confirm the leader.
             group.add_read([b"DBSIZE"])
             group.then, group.ended = partial(self._run_after_read, argv), True
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)
             group.closing = group.ended = True
         elif command.name == b"CLIENT" and word(argv[1]) == b"PAUSE" and not group.stands_alone():
-            return  # earlier commands must not be paused
+            return  # CLIENT PAUSE starts a new group, so that it does not hold back earlier commands
         elif command.name == b"CLIENT" and word(argv[1]) == b"REPLY" and len(argv) == 3:
             if group.stands_alone():
                 self._choose_replies(group, argv)
@@ -303,7 +308,7 @@ class Dispatcher:
     def _track(
         self, group: CommandGroup, tracker: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
-        """Decide whether the keys that a group reads are tracked; return the commands that this covers.
+        """Set whether the keys that a group reads are tracked; return the commands to which that applies.
 
         CLIENT CACHING applies to the next command, or to the whole of the next transaction.
         """
@@ -318,7 +323,7 @@ class Dispatcher:
     # ------------------------------------------------------------ CLIENT REPLY
 
     def _suppress_replies(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
-        """Suppress a group's replies; return the commands that this covers."""
+        """Suppress a group's replies; return the affected commands: all after REPLY OFF, one after SKIP."""
         group.silent = True
         if self._state.replies is Replies.NONE:
             return commands

@@ -21,25 +21,26 @@ from balsadb.server.clients.context.replies import word
 from balsadb.server.clients.dispatch.command_group import CommandGroup, ReadTransaction
 from balsadb.server.telemetry.counters import CommandCounts
 
-# Cached here: looking up an enum member costs as much as counting a command.
+# Enum members are cached in globals, because looking one up for every command is measurably slow.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 
 QUEUED_COMMANDS_MAX: Final = 65_536
-"""Commands in one MULTI; more make it fail."""
+"""Limit on the commands in one transaction. Exceeding it aborts the transaction."""
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Bytes of all commands in one MULTI; more make it fail."""
+"""Limit on the total size of the commands in one transaction. Exceeding it aborts the transaction."""
 QUEUED_COMMAND_BYTES: Final = 100
 """Minimum memory overhead of a queued command, on top of its arguments."""
 _LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
-"""Local commands that are allowed inside MULTI: the node answers them after the rest has run."""
+"""Locally answered commands that are allowed inside MULTI. They run after the replica has run the
+transaction's other commands."""
 _NO_VERSION: Final = b"-"
-"""A key version that never matches."""
+"""A WATCH revision that matches no key, so that the EXEC fails."""
 WATCHED_KEYS_MAX: Final = 4_096
-"""Keys that a connection watches at a time."""
+"""Limit on the keys that one connection watches at a time."""
 WATCHED_BYTES_MAX: Final = 1024 * 1024
-"""Total size of a connection's watched keys, which are part of the EXEC's log entry."""
+"""Limit on the total size of a connection's watched keys, which become part of the EXEC's log entry."""
 
 _NESTED: Final = ErrorReply(b"ERR MULTI calls can not be nested")
 _DISCARD_WITHOUT: Final = ErrorReply(b"ERR DISCARD without MULTI")
@@ -59,7 +60,8 @@ class Transaction:
         self.commands: list[list[bytes]] = []
         """Commands that the replica answers."""
         self.local: list[tuple[int, Callable[[], Reply]]] = []
-        """Locally answered commands: (number of `commands` before it, function that makes the reply)."""
+        """The locally answered commands. Each is its position (the number of `commands` before it) and a
+        function that returns its reply."""
         self.size = 0
         self.writes = False
         """True when at least one of the commands changes something."""
@@ -73,7 +75,7 @@ class Transaction:
         return len(self.commands) + len(self.local)
 
     def complete(self, reply: Reply) -> Reply:
-        """Merge the local replies into those of the replica, if the transaction ran."""
+        """Merge the local commands' replies into the replica's reply to EXEC, if the transaction ran."""
         if not isinstance(reply, list):
             return reply
         replies: list[Reply] = []
@@ -97,7 +99,7 @@ class Transactions:
         self.current: Transaction | None = None
         """The commands since MULTI; None outside of one."""
         self._watched: dict[bytes, bytes] = {}
-        """The version that each watched key had at its first WATCH (rule S7)."""
+        """The revision of each watched key at its first WATCH (rule S7)."""
         self._changed = False
         """True if a key changed between two WATCHes, or a WATCH failed: EXEC must then do nothing."""
 
@@ -114,11 +116,12 @@ class Transactions:
         _AROUND_MULTI.get(command.name, Transactions._queue)(self, group, command, argv)
 
     def refuse(self, group: CommandGroup, refusal: ErrorReply, argv: list[bytes]) -> None:
-        """Answer a command with an error. This fails an open MULTI, and ends it if the command was EXEC."""
+        """Reply with an error, and mark any open transaction as failed. A rejected EXEC also ends it."""
         if _is_exec(unwrap_once(argv)):
-            # Otherwise a client that ignores errors would keep queueing commands that it expects to run.
+            # A rejected EXEC must end the transaction. Otherwise a client that ignores errors would keep
+            # queueing commands that it expects to run.
             self.end()
-            if not is_once(argv[0]):  # Redis' wording
+            if not is_once(argv[0]):  # a plain EXEC gets the same error text as in Redis
                 why = refusal.text.removeprefix(b"ERR ")
                 refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
@@ -143,19 +146,19 @@ class Transactions:
         assert transaction is not None
         answer: Callable[[], Reply] | None = None
         if command.name == b"SELECT" and not self._watched:
-            transaction.writes = True  # a SELECT changes the database of later commands, which needs the log
+            transaction.writes = True  # only a logged transaction can switch databases midway
             transaction.select = argv
         elif command.name in _LOCAL_IN_MULTI or (command.name == b"CONFIG" and events_of(argv) is None):
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
-            answer = partial(_same, OK)  # EXEC forgets the keys anyway
+            answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
         elif (
             command.kind not in (_READ, _WRITE)
             or command.unlogged
             or b"no_multi" in command.flags
             or (command is _MEMORY and word(argv[1]) in memory.OF_NODE)
         ):
-            # Node-specific results must not get into the log (rule S4).
+            # These commands have node-specific results, and so must not get into the log (rule S4).
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
         elif command.subcommands:
@@ -197,8 +200,9 @@ class Transactions:
         if transaction.failed:
             group.say(self._state, self._counts, _ABORTED)
             return
-        # Even an empty transaction goes through the log, so that the session stores its reply. So does one
-        # whose WATCH has failed: an earlier attempt may have run, and then its reply is repeated.
+        # Even an empty transaction goes through the log, so that the session stores its reply. So does a
+        # transaction whose WATCH has failed: it may be a retry, which must get the reply of the first
+        # attempt.
         group.writes.append([ONCE_EXEC, *argv[1:4], b"%d" % len(transaction.commands), *conditions])
         group.writes += transaction.commands
         self._await(group, transaction)
@@ -207,7 +211,8 @@ class Transactions:
     def _await(self, group: CommandGroup, transaction: Transaction) -> None:
         """Expect the replica's reply to an EXEC."""
         group.answers += 1
-        group.scripts = True  # assumed, because checking would cost as much as it saves
+        # Assume that the transaction has scripts: searching it would cost as much as it could save.
+        group.scripts = True
         if transaction.local:
             group.then = transaction.complete
             group.ended = True
@@ -238,7 +243,7 @@ class Transactions:
                 group.ended = True
 
     def _conditions(self) -> list[bytes]:
-        """Return the watched keys, each with its version (rule S7)."""
+        """Return the watched keys and their revisions as a flat list, for EXEC's log entry (rule S7)."""
         return [word for watched in self._watched.items() for word in watched]
 
     def end(self) -> None:
@@ -250,14 +255,15 @@ class Transactions:
     # ------------------------------------------------------------------- WATCH
 
     def _watch(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Read the versions of the keys. Later commands wait in the next group until those are known."""
+        """Handle WATCH by reading the keys' revisions. Later commands wait until that read is answered."""
         keys = list(dict.fromkeys(argv[1:]))
         if self.current is not None:
             group.say(self._state, self._counts, _WATCH_INSIDE)
             return
         known = len(self._watched.keys() | keys)
         if known > WATCHED_KEYS_MAX or sum(map(len, self._watched)) + sum(map(len, keys)) > WATCHED_BYTES_MAX:
-            self._changed = True  # a client that ignores errors must not lose an update
+            # Fail the next EXEC, so that a client that ignores this error can't lose an update.
+            self._changed = True
             group.say(self._state, self._counts, _TOO_MANY_WATCHED)
             return
         group.add_read([b"RAFT.VERSIONS", *keys])
@@ -266,7 +272,7 @@ class Transactions:
         group.ended = True
 
     def _take_versions(self, keys: list[bytes], versions: Reply) -> Reply:
-        """Record the versions that a WATCH has read, and return its reply."""
+        """Record the revisions that a WATCH has read, and return the reply to that WATCH."""
         if not isinstance(versions, list):
             self._changed = True
             return versions
@@ -300,4 +306,4 @@ _AROUND_MULTI: Final[dict[bytes, Callable[[Transactions, CommandGroup, Command, 
     b"WATCH": Transactions._watch,
     b"UNWATCH": Transactions._unwatch,
 }
-"""Commands that are not queued inside MULTI."""
+"""Handlers of the commands that control a transaction. Inside MULTI all other commands go to `_queue`."""

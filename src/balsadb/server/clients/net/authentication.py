@@ -56,7 +56,7 @@ def _checked(
 
 
 def change_users(connection: Client, registry: ClientRegistry, logins: Logins, request: Request) -> None:
-    """Hash the passwords of an ACL SETUSER, and only then submit it to the replica."""
+    """Hash the passwords of an ACL SETUSER in a thread, then submit the command to the replica."""
 
     def submit(loggable: Loggable) -> None:
         if connection.transport is None:

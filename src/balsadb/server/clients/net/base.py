@@ -28,19 +28,20 @@ class Client:
         self.buffered_bytes = 0
         """Memory of an unfinished command, an open MULTI and unread replies, as last reported."""
         self.flush_pending = False
-        """True while the registry will flush this connection at the end of the turn."""
+        """True if this connection is queued to be flushed at the end of the turn."""
         self.stuck_since_ms = 0
-        """Since when a command has been incomplete or the client has read no reply; otherwise 0."""
+        """Monotonic time since which the client has left a command incomplete or read none of its replies; 0
+        if the client is not stuck."""
         self.noticed_ms = -1
-        """`state.last_command_ms` as of the last sweep; -1 before the first."""
+        """The value of `state.last_command_ms` at the last idle check; -1 before the first check."""
         self.quiet_since_ms = 0
-        """Monotonic time at which the sweeper last saw the client active."""
+        """Monotonic time of the last idle check that found the client active."""
         self.transport: asyncio.Transport | None = None
         self.state = ClientState(0)
 
     @property
     def written(self) -> int:
-        """Log index of the client's latest answered write; 0 for none."""
+        """Log index of the client's latest acknowledged write, for WAIT; 0 if there was none."""
         raise NotImplementedError
 
     @property
@@ -53,11 +54,11 @@ class Client:
         raise NotImplementedError
 
     def run_slice(self) -> None:
-        """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
+        """Use the client's time slice from the scheduler to process deferred input or resume reading."""
         raise NotImplementedError
 
     def dispatch_gathered(self) -> None:
-        """Dispatch the commands that were parsed from deferred input."""
+        """Dispatch the commands that were parsed in this client's time slices."""
         raise NotImplementedError
 
     def push(self, data: bytes) -> None:
@@ -81,7 +82,7 @@ class Client:
         raise NotImplementedError
 
     def why_stuck(self, now_ms: int) -> str | None:
-        """Return why a stuck client must be closed, or None."""
+        """Return the reason to close the client if it has made no progress for too long, else None."""
         raise NotImplementedError
 
     def throttle(self) -> None:

@@ -8,10 +8,10 @@ from balsadb.server.clients.net.input_buffer import InputBuffer
 
 
 class ClientInput:
-    """Input that was read but not dispatched. From newest to oldest it is in `deferred`, `parser`, `backlog`.
+    """Input that was read but not dispatched. It moves from `deferred` through `parser` to `backlog`.
 
-    Normally a chunk passes straight through the parser and the backlog. It goes to `deferred` first if it is
-    large, if the turn's budget is used up, or if the client is blocked or not reading.
+    Normally a chunk skips `deferred`. It waits there if it is large, if the turn's command budget is used up,
+    if the client is in a blocking command, or if the client is not reading its replies.
     """
 
     __slots__ = ("backlog", "deferred", "eof", "gathered_bytes", "parser")
@@ -24,8 +24,8 @@ class ClientInput:
         self.backlog: list[list[bytes]] = []
         """Commands that were parsed but not dispatched."""
         self.gathered_bytes = 0
-        """Deferred bytes that `gather` has parsed since the last dispatch. While this is 0, a non-empty
-        backlog is waiting for the replies to earlier commands."""
+        """Bytes of `deferred` that `gather` has parsed since the last dispatch. If this is 0, any commands in
+        `backlog` are waiting for the replies to earlier commands."""
         self.eof = False
         """True when the client has closed its sending side."""
 
@@ -40,9 +40,9 @@ class ClientInput:
         return self.parser.arrived_bytes + self.deferred.length
 
     def gather(self, size: int) -> int:
-        """Parse one slice of the deferred bytes into the backlog; return how many commands it had.
+        """Parse up to `size` deferred bytes into the backlog; return the number of commands parsed.
 
-        The slice is longer than `size` if the current argument is: its bytes are only copied.
+        More bytes are taken to complete a large argument, which is cheap because they are only copied.
         """
         data = self.deferred.cut(max(size, self.parser.bulk_left))
         commands = self.parser.feed(data)
@@ -51,7 +51,7 @@ class ClientInput:
         return len(commands)
 
     def remaining(self) -> bytes:
-        """Return all input that was not dispatched, encoded for another parser."""
+        """Return all undispatched input as RESP bytes, so that another protocol object can parse it again."""
         return b"".join(map(encode_command, self.backlog)) + self.parser.unfinished() + self.deferred.joined()
 
     def clear(self) -> None:

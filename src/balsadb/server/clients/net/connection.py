@@ -2,7 +2,7 @@
 
 There is no task, future or exception per command. A chunk of input becomes at most one `Request`; replies
 that need no replica (PING, errors, QUEUED) are queued with it as encoded bytes. Replies are sent in command
-order, with one write per connection and turn.
+order, with one socket write per connection in each turn.
 
     socket -> ClientInput -> Dispatcher -> replica -> ReplyQueue -> socket
 
@@ -40,15 +40,17 @@ from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
 
 INPUT_SLICE_BYTES: Final = 16 * 1024
-"""Input is parsed in slices of this size. One read can return 256 KiB, and that much of the shortest commands
-would delay all other clients by 50 ms."""
+"""Larger input is parsed in slices of this size. One socket read can return 256 KiB, and parsing that many
+tiny commands at once would delay all other clients by 50 ms."""
 DEFERRED_SLICE_BYTES: Final = 2 * 1024
-"""Slice size for deferred input. After one slice that yields commands, the next client is served."""
+"""Bytes of a client's deferred input that are parsed in one time slice. The slice is extended until it yields
+a command; then the next client is served."""
 SMALL_INPUT_BYTES: Final = 512
-"""A client that sends at most this much at a time does not queue behind clients that send a lot."""
+"""Input of at most this size may use a second command budget once the turn's main budget is used up, so that
+light clients don't queue behind heavy ones."""
 
 PUSHED_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of push messages that a subscriber may leave unread; beyond that it is closed, as in Redis."""
+"""Bytes of push messages that a subscriber may leave unread; beyond that it is disconnected, as in Redis."""
 
 
 class ClientConnection(Client):
@@ -76,7 +78,7 @@ class ClientConnection(Client):
     # ------------------------------------------------------- asyncio callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register with the registry, which may refuse the client."""
+        """Register with `ClientRegistry`, which closes the connection if there are too many clients."""
         self.transport = cast(asyncio.Transport, transport)
         self.transport.set_write_buffer_limits(high=UNSENT_BYTES_HIGH)
         registry = self._registry
@@ -112,9 +114,9 @@ class ClientConnection(Client):
         self.transport = None
         self._input.clear()
         self._replies = ReplyQueue(self._registry.counts)
-        # Break the reference cycle between the connection and its order, so that the connection is freed
-        # without the garbage collector. Requests in flight keep the old order and reach the connection
-        # through it.
+        # Break the reference cycle between the connection and its `ConnectionOrder`, so that the connection
+        # is freed without the garbage collector. Requests in flight keep the old `ConnectionOrder` and still
+        # reach the connection through it.
         self._order = ConnectionOrder()
         self._flow.release(self._replies, self._order)
         self._dispatcher = Dispatcher(self.state, self._registry.view, self._registry.counts)
@@ -128,11 +130,11 @@ class ClientConnection(Client):
         self._end_wait()
         if not self._input.pending:
             self.close_after_replies()
-        # A TLS connection can't be half-closed: it closes whatever this returns.
+        # Returning True keeps the sending side open, but a TLS connection can't be half-closed.
         return self.transport is not None and self.transport.get_extra_info("ssl_object") is None
 
     def pause_writing(self) -> None:
-        """Mark the client as write-blocked. It may need to finish writing its pipeline before it reads."""
+        """Mark the client as write-blocked: it is not reading replies, so the write buffer is full."""
         self._flow.begin_stall(self)
 
     def resume_writing(self) -> None:
@@ -164,7 +166,7 @@ class ClientConnection(Client):
             if not flow.reading_paused:
                 self._take_deferred()
                 if incoming.deferred.length:
-                    self._flush_later()  # makes sure that another turn follows
+                    self._flush_later()  # schedules another turn, in which the rest is parsed
             else:
                 self.update_memory()
         else:
@@ -173,12 +175,12 @@ class ClientConnection(Client):
     def _take_deferred(self) -> None:
         """Parse deferred input in slices, within this turn's budget and the client's in-flight limits.
 
-        Otherwise one client with a full pipeline, or a thousand with half of one, would delay the other
-        clients and above all the peers, which take a silent leader for dead. The cost is per command: a large
-        value is only copied.
+        Without these limits, one client with a long pipeline, or a thousand with short ones, would delay the
+        other clients and the heartbeats, and followers would start an election. The budget counts commands,
+        not bytes, because a large value is only copied.
 
-        The commands are collected and dispatched together at the end of the turn. In separate requests, reads
-        would have to wait for the writes before them, and later writes for those reads (rule P6).
+        The parsed commands are dispatched together, as one request. In separate requests, reads would have to
+        wait for the writes before them, and later writes for those reads (rule P6).
         """
         incoming, scheduler = self._input, self._registry.scheduler
         more = True
@@ -189,7 +191,7 @@ class ClientConnection(Client):
             self.dispatch_gathered()
 
     def _take_deferred_slice(self) -> None:
-        """Parse deferred input until it yields commands; the scheduler dispatches them later."""
+        """Parse deferred input until a command is complete. The scheduler dispatches the commands later."""
         incoming, scheduler = self._input, self._registry.scheduler
         commands = 0
         while not commands and incoming.deferred.length and self._flow.may_parse(self):
@@ -217,7 +219,7 @@ class ClientConnection(Client):
             incoming.deferred.clear()
         if incoming.deferred.length:
             flow.pause_reading(self)
-            if flow.may_parse(self):  # otherwise the event that it waits for schedules it
+            if flow.may_parse(self):  # otherwise a later flush schedules the client
                 self._registry.scheduler.schedule(self)
         elif incoming.eof and not incoming.backlog:
             self._end_of_input()
@@ -280,10 +282,10 @@ class ClientConnection(Client):
                 flow.start_stuck_timer(self)
 
     def _observe(self, group: CommandGroup, commands: list[list[bytes]]) -> None:
-        """Report a group's commands to MONITOR and to the counts of OBJECT FREQ."""
+        """Report a group's commands to MONITOR clients and to the access counters of OBJECT FREQ."""
         registry = self._registry
         rejected = not group.answers and group.local is not None and group.local.error is not None
-        # A lone command that got an error is not shown: its user may lack the permission for it.
+        # Hide a single rejected command from MONITOR: it may have been rejected for lack of ACL permission.
         if registry.monitors.clients and not (rejected and len(commands) == 1):
             registry.monitors.tell(self.state, group.database, commands)
         if registry.key_frequency.counting and not rejected:
@@ -302,7 +304,7 @@ class ClientConnection(Client):
             self.close_after_replies()
 
     def _submit(self, group: CommandGroup) -> None:
-        """Queue a group's replies, and hand its request to the replica if it has one."""
+        """Queue a group's replies, and submit a request to the replica if the group needs one."""
         registry, replies = self._registry, self._replies
         self.state.last_command_ms = registry.wall_ms
         local = group.local
@@ -327,7 +329,7 @@ class ClientConnection(Client):
         elif isinstance(group.special, UserChange):
             self._change_users(group, group.special.argv)
         else:
-            self._flush_later()  # there is no reply, but more input may be waiting
+            self._flush_later()  # the group has no reply, but a flush also schedules any remaining input
 
     # ------------------------------------------------------------------- users
 
@@ -354,21 +356,22 @@ class ClientConnection(Client):
         assert logins is not None
         request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
         request.context = None if group.silent else group.resp3
-        # Name the user even if it is `default`, so that nodes of a version without users stop at this entry
-        # (`kv.protocol.batch`).
+        # Tag the request with its user even for `default`. A node whose release predates ACL users then stops
+        # at this log entry instead of applying it differently (`kv.protocol.batch`).
         request.asker = group.asker or (DEFAULT, 0, 0)
         self._flow.pause_reading(self)
         self._replies.wait_for(request)
         change_users(self, self._registry, logins, request)
 
     def _log_out(self) -> None:
-        """Return to the user of a new connection. The dispatcher calls this for RESET."""
+        """Log out for RESET: become `default` if that needs no password, else unauthenticated."""
         logins = self._registry.logins
         assert logins is not None
         self.state.user = DEFAULT if logins.accounts.open else NO_USER
         self.user_changed()
         if self._flow.logged_out(self):
-            self._flow.pause_reading(self)  # until all earlier commands are answered
+            # The remaining input waits until all earlier commands are answered.
+            self._flow.pause_reading(self)
 
     def _return_to_preauth(self) -> None:
         """Hand the transport and the remaining input to a new, unauthenticated protocol object."""
@@ -387,10 +390,10 @@ class ClientConnection(Client):
         if stall is not None:
             stall.queued_bytes += len(data)
             if stall.queued_bytes > PUSHED_BYTES_MAX:
-                self.drop()  # it reads more slowly than others publish
+                self.drop()  # the subscriber can't keep up with the publishers
             else:
                 self.update_memory()
-        else:  # not for a write-blocked client: each flush would scan its whole queue
+        else:  # a write-blocked client is not flushed, as that would scan its whole reply queue
             self._flush_later()
 
     def answered(self) -> None:
@@ -409,25 +412,27 @@ class ClientConnection(Client):
         if out and (flow.stall is None or not flow.output_full(self)):
             size = self._replies.take(parts)
             if size > OUTPUT_BYTES_HIGH:
-                self._registry.scheduler.write_later(self)  # lets other clients write first
+                # The remaining replies are sent after those of other clients.
+                self._registry.scheduler.write_later(self)
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
-        stall = flow.stall  # the write may just have begun it
+        stall = flow.stall  # read after the write, which may have made the client write-blocked
         if stall is not None:
-            # Recount only here: thousands of replies may be queued, and only an answer changes their size.
+            # Measure the reply queue only here. It may hold thousands of replies, so measuring is slow, and
+            # their size changes only when a request is answered.
             stall.queued_bytes = unread_bytes(out)
             self.update_memory()
         if flow.closing:
             if not out and flow.stall is None:
                 transport.close()
-                # With TLS, asyncio's `close` never completes if the peer left while reading was paused, so
-                # let the sweeper time it out.
+                # With TLS, asyncio's `close` never completes if the client disconnected while reading was
+                # paused. The stuck timer then aborts the connection.
                 flow.start_stuck_timer(self)
         elif incoming.backlog or incoming.deferred.length or flow.reading_paused:
             self._registry.scheduler.schedule(self)
 
     def run_slice(self) -> None:
-        """Process deferred input or resume reading. The scheduler calls this for the client's time slice."""
+        """Use the client's time slice from the scheduler to process deferred input or resume reading."""
         incoming, flow = self._input, self._flow
         if self.transport is None or flow.closing:
             return
@@ -474,7 +479,7 @@ class ClientConnection(Client):
         return self._replies.unanswered > 0
 
     def why_stuck(self, now_ms: int) -> str | None:
-        """Return why a stuck client must be closed, or None."""
+        """Return the reason to close the client if it has made no progress for too long, else None."""
         return self._flow.why_stuck(self, now_ms)
 
     def update_memory(self) -> None:
@@ -489,7 +494,7 @@ class ClientConnection(Client):
 
     @property
     def written(self) -> int:
-        """Log index of the client's latest answered write; 0 for none."""
+        """Log index of the client's latest acknowledged write, for WAIT; 0 if there was none."""
         return self._order.written
 
     def unblock(self, refusal: ErrorReply | None = None) -> bool:

@@ -6,8 +6,9 @@ Three conditions are independent of each other:
     write-blocked    the client is not reading its replies, so the transport's write buffer is full
     closing          no more commands are accepted, and the connection closes after its last reply
 
-A write-blocked client is still read, within the memory limit, because it may have to finish writing its
-pipeline before it starts to read. The decisions here concern clients only, never peers (rule B1).
+The node still reads from a write-blocked client, within the memory limit, because the client may have to
+finish writing its pipeline before it reads any reply. The decisions here concern clients only, never peers
+(rule B1).
 """
 
 from __future__ import annotations
@@ -23,38 +24,45 @@ from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 
 UNANSWERED_COMMANDS_MAX: Final = 2_048
-"""With more commands in flight a connection is not read until half of them are answered. They are answered
-together, and the size of their replies is not known in advance."""
+"""Limit on a connection's commands in flight. Above it, reading is paused until they are down to half the
+limit. This bounds the memory of their replies, which arrive together and whose size is not known in
+advance."""
 UNANSWERED_BYTES_MAX: Final = 4 * 1024 * 1024
-"""With more bytes of commands in flight a connection is not read until half of them are answered."""
+"""Limit on the bytes of a connection's commands in flight. Above it, reading is paused until they are down to
+half the limit."""
 UNSENT_BYTES_HIGH: Final = 64 * 1024
 """High-water mark of the transport's write buffer. Above it a client is write-blocked: no more replies are
 encoded for it, and its buffers count against the memory limit. Small, because there may be thousands of such
 clients."""
 INPUT_AHEAD_BYTES: Final = 1024 * 1024
-"""Many clients write a whole pipeline before they read. So a write-blocked client is still read, but its
-commands are deferred, as they usually take less memory than their replies. With more deferred input than
-this, some of them are run."""
+"""Bytes of input that are buffered for a write-blocked client before its commands are run anyway.
+
+Many clients write a whole pipeline before they read any reply, so the node must keep reading. It defers the
+commands because they usually take less memory than their replies.
+"""
 COMMANDS_AHEAD_MAX: Final = 256
-"""Commands of a write-blocked client that are run at a time."""
+"""Limit on the commands in flight of a client that is not reading its replies."""
 REPLIES_AHEAD_BYTES: Final = 8 * 1024 * 1024
-"""Bytes of replies encoded for a write-blocked client that keeps sending: enough for 1.5 million SETs."""
+"""Limit on the write buffer of a client that keeps sending commands without reading replies. It holds the
+replies to 1.5 million SETs."""
 FULL_MS_MAX: Final = 5_000
-"""A client that holds `PIPELINE_BYTES_MAX` and reads nothing is closed after this time."""
+"""A client whose buffers exceed `PIPELINE_BYTES_MAX` is closed after reading no reply for this long."""
 STUCK_MS_MAX: Final = 30_000
 """A client that leaves a command incomplete, or reads no reply, is closed after this time."""
 WAITING_INPUT_BYTES: Final = 64 * 1024
-"""Bytes that are still read from a client in a blocking command; otherwise a disconnect goes unnoticed."""
+"""Bytes of input that are still read while a client is in a blocking command. With reading paused, the node
+would not notice a disconnect."""
 
 
 class WriteStall:
-    """The state that exists only while a client is write-blocked."""
+    """The state of a client while it is write-blocked, that is, not reading its replies."""
 
     __slots__ = ("accepted_bytes", "queued_bytes")
 
     def __init__(self, accepted_bytes: int) -> None:
         self.accepted_bytes = accepted_bytes
-        """Reply bytes that the kernel had accepted at the last check; they grow if the client reads."""
+        """Total reply bytes that the kernel had accepted at the last check. An increase shows that the client
+        is reading."""
         self.queued_bytes = 0
         """Memory of the replies and push messages in the reply queue."""
 
@@ -62,7 +70,7 @@ class WriteStall:
 class FlowControl:
     """The flow control state of one connection, and the decisions that depend on it.
 
-    The methods get the connection as an argument: a reference to it would make a cycle.
+    The methods take the connection as an argument, because storing it would create a reference cycle.
     """
 
     __slots__ = ("_input", "_order", "_registry", "_replies", "closing", "reading_paused", "stall")
@@ -76,12 +84,12 @@ class FlowControl:
         self._order = order
         self.reading_paused = False
         self.stall: WriteStall | None = None
-        """Set while the client is write-blocked."""
+        """Set while the client is write-blocked (not reading its replies); otherwise None."""
         self.closing = False
         """True when the connection closes as soon as all queued replies are written."""
 
     def release(self, replies: ReplyQueue, order: ConnectionOrder) -> None:
-        """Switch to the empty queue and order of a closed connection, so that the old ones can be freed."""
+        """Replace a closed connection's reply queue and `ConnectionOrder`, so the old ones can be freed."""
         self.closing = True
         self._replies = replies
         self._order = order
@@ -95,7 +103,7 @@ class FlowControl:
         return client.state.user == NO_USER and self._input.parser.error is None
 
     def may_parse(self, client: Client) -> bool:
-        """Return whether more deferred input may be parsed, or earlier commands must finish first."""
+        """Return whether more deferred input may be parsed; False if earlier commands must finish first."""
         incoming = self._input
         if self.closing or self.logged_out(client) or self.output_full(client):
             return False
@@ -145,7 +153,7 @@ class FlowControl:
     # ------------------------------------------------------------------ output
 
     def begin_stall(self, client: Client) -> None:
-        """Mark the client as write-blocked."""
+        """Mark the client as write-blocked: it is not reading replies, so the write buffer is full."""
         self.stall = WriteStall(self._accepted_bytes(client))
         self.start_stuck_timer(client)
         self._registry.buffers.add_write_blocked(client)
@@ -161,7 +169,7 @@ class FlowControl:
             self.start_stuck_timer(client)
 
     def output_full(self, client: Client) -> bool:
-        """Return whether the client is write-blocked with so many unsent bytes that no more are encoded."""
+        """Return whether the client's write buffer is so full that no more replies should be encoded."""
         if self.stall is None or client.transport is None:
             return False
         ahead = self._input.deferred.length > INPUT_AHEAD_BYTES
@@ -176,12 +184,12 @@ class FlowControl:
     # ---------------------------------------------------------------- timeouts
 
     def start_stuck_timer(self, client: Client) -> None:
-        """Have the sweeper close the client unless it makes progress in time."""
+        """Start the timeout after which `timeouts.Sweeper` closes a client that makes no progress."""
         client.stuck_since_ms = self._registry.now_ms
         self._registry.sweeper.active.add(client)
 
     def why_stuck(self, client: Client, now_ms: int) -> str | None:
-        """Return why a stuck client must be closed, or None."""
+        """Return the reason to close the client if it has made no progress for too long, else None."""
         stall = self.stall
         if stall is not None and client.transport is not None:
             accepted = self._accepted_bytes(client)

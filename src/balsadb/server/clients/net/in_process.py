@@ -35,7 +35,7 @@ class InProcessTransport(asyncio.Transport):
     """A fake socket whose peer has sent its commands, half-closed the connection, and reads the replies."""
 
     def __init__(self, remote: Endpoint, local: Endpoint, data: bytes, listen_seconds: float = 0) -> None:
-        """With `listen_seconds` the transport stays open that long, or until the reply limit is reached."""
+        """With `listen_seconds`, stay open that long or until the output reaches `REPLIES_BYTES_MAX`."""
         super().__init__({"peername": remote, "sockname": local})
         self._loop = asyncio.get_running_loop()
         self._input = data
@@ -48,7 +48,7 @@ class InProcessTransport(asyncio.Transport):
         self._ended: asyncio.Future[None] = self._loop.create_future()
 
     async def replies(self, protocol: ClientConnection) -> bytes:
-        """Feed the input to a connection; return all that it wrote once it closes. Raises TooLong."""
+        """Feed the commands to a connection, and return its output once it closes. Raises TooLong."""
         self._protocol = protocol
         self._loop.call_soon(self._feed)
         await self._ended
@@ -76,7 +76,7 @@ class InProcessTransport(asyncio.Transport):
                 if not self._protocol.eof_received():
                     self.close()
         except Exception:
-            self.close()  # as a socket's transport does, so that the client does not wait
+            self.close()  # like a real transport, close on an error, so that the caller does not wait forever
             raise
 
     # ------------------------------------------------------- for the connection
@@ -145,8 +145,9 @@ async def run(
 
     `ends` are the addresses of the client and of this node, as CLIENT LIST shows them.
 
-    Blocking commands return immediately. With `listen_seconds` they do block, and the output of that period
-    is returned, as for MONITOR. Raises TooLong, and TimeoutError if the outcome is unknown.
+    Blocking commands return immediately. With `listen_seconds` the connection instead stays open that long
+    and collects all output, as MONITOR needs. Raises TooLong, or TimeoutError after `SECONDS_MAX`; in both
+    cases the commands may have run.
     """
     if not registry.admits(who[0]):
         return encode_reply(TOO_MANY_CLIENTS, False)
@@ -162,4 +163,4 @@ async def run(
         async with asyncio.timeout(SECONDS_MAX):
             return await transport.replies(connection)
     finally:
-        transport.close()  # makes the current protocol object abandon any blocked command
+        transport.close()  # closing also unblocks any command that is still blocked

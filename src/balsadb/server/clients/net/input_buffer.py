@@ -6,7 +6,8 @@ from collections import deque
 from typing import Final
 
 PIECE_BYTES: Final = 16 * 1024
-"""Short chunks are joined up to this length, so that input arriving byte by byte takes no extra memory."""
+"""Short chunks are joined up to this length, so that input arriving byte by byte does not cost one object per
+byte."""
 
 
 class InputBuffer:

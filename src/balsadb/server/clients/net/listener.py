@@ -16,11 +16,12 @@ from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
 
 BACKLOG: Final = 1024
-"""Connections waiting to be accepted. asyncio's default costs a second in a connection storm."""
+"""The listen backlog. asyncio's default overflows when many clients connect at once, and each dropped attempt
+is retried only after a second."""
 HANDSHAKES_MAX: Final = 128
-"""Concurrent TLS handshakes; each takes up to 300 microseconds of the node's CPU time."""
+"""Limit on concurrent TLS handshakes; each takes up to 300 microseconds of the node's CPU time."""
 KERNEL_UNSENT_BYTES: Final = 128 * 1024
-"""Limit on a client's unsent bytes in the kernel, not counting those in flight."""
+"""Limit on the unsent bytes that the kernel buffers per client. Sent but unacknowledged bytes don't count."""
 
 
 class Listener:
@@ -47,8 +48,9 @@ class Listener:
             self._server = TlsListener(
                 self.certificates,
                 protocol,
-                # Connections in a handshake use file descriptors, so they count against `maxclients`. Their
-                # number is small because all of them may need the node's CPU at the same moment.
+                # Connections in a handshake use file descriptors, so they count against `maxclients`.
+                # `HANDSHAKES_MAX` also limits them, because all handshakes may need the CPU at the same
+                # moment.
                 lambda: min(HANDSHAKES_MAX, self._registry.room),
                 self._handshake_failed,
             )
@@ -73,7 +75,7 @@ class Listener:
         self._registry.sweeper.stop()
 
     def close(self) -> None:
-        """Close every client after writing what is ready."""
+        """Stop accepting clients, send the replies that are ready, and close all connections."""
         self.stop_accepting()
         self._registry.close()
 
@@ -85,7 +87,7 @@ class Listener:
         return LoginConnection(self._registry, logins)
 
     def _begin_again(self, transport: asyncio.Transport, data: bytes, eof: bool) -> None:
-        """Treat a client that has logged out as a new one that has sent `data`."""
+        """Treat a connection that RESET has logged out as a new one, whose first input is `data`."""
         protocol = self.protocol()
         transport.set_protocol(cast(asyncio.BaseProtocol, protocol))
         protocol.connection_made(transport)

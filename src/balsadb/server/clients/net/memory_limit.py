@@ -11,20 +11,24 @@ from balsadb.server.clients.net.scheduler import Scheduler
 from balsadb.server.telemetry.event_log import event_log
 
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
-"""Memory for the unfinished commands, open MULTIs and unread replies of all clients. Beyond it the largest
-client is closed: each is within its own limits, but there may be thousands. Two of the longest replies, or
-eight of the largest commands or transactions, fit at a time."""
+"""Limit on the total memory of all clients' unfinished commands, open MULTIs and unread replies.
+
+Beyond it, the client that holds the most is closed. Per-client limits are not enough, because there may be
+thousands of clients. The limit fits two replies, or eight commands or transactions, of the maximum size.
+"""
 PIPELINE_BYTES_MAX: Final = 24 * 1024 * 1024
-"""Memory for the commands and replies of one write-blocked client. Beyond it the client is no longer read, so
-one that reads only after writing its whole pipeline is deadlocked."""
+"""Memory limit for the commands and replies of one client that is not reading its replies. Beyond it the node
+stops reading from the client, which deadlocks a client that writes its whole pipeline before reading."""
 PIPELINES_BYTES_HIGH: Final = 32 * 1024 * 1024
-"""When all clients hold more than this, only the one that has been write-blocked longest is still read. It
-finishes its pipeline within its own limit, and then the next one does."""
+"""When all client buffers together exceed this, the node reads from only one of the clients that are not
+reading their replies: the one that stopped first. So these clients finish writing their pipelines one by
+one."""
 RESCHEDULED_MAX: Final = 16
-"""Write-blocked clients that are rescheduled when one of them catches up; the sweeper reschedules all."""
+"""When a write-blocked client catches up or disconnects, this many other write-blocked clients get a time
+slice at once. The rest get one from `timeouts.Sweeper`."""
 LARGE_CLIENT_BYTES: Final = 64 * 1024
-"""The largest client is searched among those that hold at least this much, so that the search stays fast with
-thousands of small ones."""
+"""Clients that hold at least this much memory are kept in a separate set, so that finding the largest client
+stays fast with thousands of small ones."""
 
 
 class ClientMemoryLimit:
@@ -38,7 +42,7 @@ class ClientMemoryLimit:
         self._large: dict[Client, None] = {}
         """Clients that hold at least `LARGE_CLIENT_BYTES`."""
         self.write_blocked: dict[Client, None] = {}
-        """Clients that do not read their replies, in the order in which they stopped."""
+        """Clients that are not reading their replies, in the order in which they stopped reading."""
 
     def update(self, connection: Client, size: int) -> None:
         """Record a client's memory use, and close the largest clients while the total is over the limit."""
@@ -61,25 +65,25 @@ class ClientMemoryLimit:
             largest.drop()
 
     def add_write_blocked(self, connection: Client) -> None:
-        """Record that a client has stopped reading, and schedule it: its input may have to be read first."""
+        """Record that a client has stopped reading replies; schedule it so that its input is still read."""
         self.write_blocked[connection] = None
         self._scheduler.schedule(connection)
 
     def remove_write_blocked(self, connection: Client) -> None:
-        """Record that a client reads again or has gone, and reschedule other write-blocked clients."""
+        """Record that a client reads replies again or has gone; schedule other write-blocked clients."""
         if connection in self.write_blocked:
             del self.write_blocked[connection]
             for other in islice(self.write_blocked, RESCHEDULED_MAX):
                 self._scheduler.schedule(other)
 
     def may_hold(self, connection: Client) -> bool:
-        """Return whether more input may be read from a write-blocked client."""
+        """Return whether the memory limits allow more input from a client that is not reading its replies."""
         if connection.buffered_bytes > PIPELINE_BYTES_MAX:
             return False
         return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.write_blocked), None) is connection
 
     def forget(self, connection: Client) -> None:
-        """Remove a closed client from the accounts."""
+        """Subtract a closed client's memory from the total, and stop tracking the client."""
         self.total_bytes -= connection.buffered_bytes
         connection.buffered_bytes = 0
         self._large.pop(connection, None)

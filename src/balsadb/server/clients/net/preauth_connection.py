@@ -1,8 +1,8 @@
 """A connection that has to log in first, on a node whose clients need a password.
 
 It is a separate protocol object with small limits. After the login it is replaced by a `ClientConnection`, so
-authentication adds no cost to later commands. Commands are parsed one at a time, because those after a
-successful AUTH, even in the same segment, are no longer subject to these limits.
+authentication adds no cost to later commands. Commands are parsed one at a time, because commands pipelined
+after a successful AUTH are no longer subject to these limits.
 """
 
 from __future__ import annotations
@@ -24,24 +24,26 @@ from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.registry import ClientRegistry
 
 LOGIN_SECONDS_MAX: Final = 10.0
-"""A client that has not logged in by then is closed."""
+"""A client that has not logged in this long after connecting is closed."""
 REFUSED_SECONDS_MAX: Final = 0.5
-"""Time that a rejected connection gets to close; it does not count against the limit meanwhile."""
+"""Time that a rejected connection gets to close before it is aborted. Meanwhile it does not count against the
+limit on unauthenticated connections."""
 ARGUMENTS_MAX: Final = 10
 COMMAND_BYTES_MAX: Final = 16 * 1024
-"""Size limit of one command, beyond which the connection is closed. Redis has this limit per argument."""
+"""Size limit of one command before the login; beyond it the connection is closed. Redis applies the same
+limit to each argument."""
 INPUT_BYTES_MAX: Final = 1024 * 1024
 """Limit on all input before the login."""
 PIECE_BYTES_MAX: Final = 16 * 1024
-"""Bytes read from the kernel at a time. Input after a password stays in the kernel during the check, except
-for the rest of one read: thousands of clients may be waiting for the same check."""
+"""Size of one socket read before the login. Reading pauses during a password check, so this bounds the
+buffered input of each of the thousands of clients that may be waiting for a check."""
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 """Limit on all replies before the login."""
 
 _PIECE: Final = bytearray(PIECE_BYTES_MAX)
-"""The event loop's read buffer. All connections share it: it is copied out before the next one reads."""
+"""The read buffer that all unauthenticated connections share. Its content is copied out after every read."""
 _TOO_LONG: Final = {
-    # Redis' wording, which says that the limit is due to the missing login.
+    # Maps parser errors to the wording that Redis uses when an unauthenticated client exceeds a limit.
     b"Protocol error: invalid multibulk length": b"unauthenticated multibulk length",
     b"Protocol error: invalid bulk length": b"unauthenticated bulk length",
 }
@@ -83,21 +85,22 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._eof = False
         """True when the client has closed its sending side."""
         self._looping = False
-        """True inside the command loop: a check that completes synchronously must not start a second loop."""
+        """True inside `_take_commands`, so that a password check that completes synchronously does not
+        re-enter it."""
         self.checking = False
         """True while a password is being checked; no input is parsed meanwhile."""
         self._attempt: Attempt | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._transport: asyncio.Transport | None = None
-        """None when the connection has ended, or was handed over."""
+        """None once the connection has ended or was handed over to a `ClientConnection`."""
         self._closing: asyncio.Transport | None = None
-        """The transport while it is closing. It still counts against the limit and keeps its timeout, because
-        a TLS shutdown waits for the peer."""
+        """The transport while it is closing. A TLS shutdown waits for the client, so meanwhile the login
+        timeout and the limit on unauthenticated connections still apply."""
 
     # ------------------------------------------------------- asyncio callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start waiting for a login, or reject the connection if there is no slot."""
+        """Start the login timeout, or reject the connection if a connection limit is reached."""
         self._transport = cast(asyncio.Transport, transport)
         self._state.user = NO_USER
         if not self._registry.preauth.add(self, self._registry.room > 0):
@@ -131,7 +134,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     def eof_received(self) -> bool:
         """Answer the commands already received before closing."""
         self._eof = True
-        # A TLS connection can't be half-closed, and uvloop logs an error for every attempt.
+        # Returning True asks for a half-close, which TLS does not support; uvloop would log an error.
         transport = self._transport
         return self.checking and transport is not None and transport.get_extra_info("ssl_object") is None
 
@@ -216,7 +219,7 @@ class LoginConnection(asyncio.BufferedProtocol):
     # ------------------------------------------------------------------- log-in
 
     def _check(self, login: Login) -> None:
-        """Start a password check. Later input waits, most of it in the kernel."""
+        """Start a password check, and pause reading until it completes."""
         transport = self._transport
         if transport is None:
             return
@@ -250,7 +253,8 @@ class LoginConnection(asyncio.BufferedProtocol):
     def _upgrade(self, transport: asyncio.Transport, login: Login) -> None:
         """Hand the transport and the remaining input to a new `ClientConnection`."""
         if transport.is_closing():
-            self._release()  # a client registered now would never get `connection_lost`
+            # The client has disconnected, and a new protocol object would never get `connection_lost`.
+            self._release()
             return
         data = self._data[self._at :]
         self._release()
@@ -271,6 +275,6 @@ class LoginConnection(asyncio.BufferedProtocol):
 
 
 def _as_in_redis(error: bytes) -> bytes:
-    """Return a parser error, reworded as in Redis if only the pre-authentication limits cause it."""
+    """Return a parser error, with Redis' wording if the cause is a limit for unauthenticated clients."""
     words = _TOO_LONG.get(error)
     return error if words is None else b"Protocol error: " + words

@@ -7,11 +7,11 @@ from typing import Final, Protocol
 SHARE: Final = 4
 """Unauthenticated connections may use a quarter of `maxclients`."""
 CONNECTIONS_MIN: Final = 8
-"""Unauthenticated connections that are allowed however low `maxclients` is."""
+"""Minimum limit on unauthenticated connections, however low `maxclients` is."""
 
 
 class PreAuthConnection(Protocol):
-    """What the limit needs of a `preauth_connection.LoginConnection`."""
+    """The part of `preauth_connection.LoginConnection` that `PreAuthConnections` uses."""
 
     checking: bool
 

@@ -1,4 +1,4 @@
-"""All client connections of a node: their limits, their requests, and one write to each in a turn."""
+"""All client connections of a node: enforces limits, submits requests and flushes replies."""
 
 from __future__ import annotations
 
@@ -36,15 +36,16 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.server.telemetry.counters import CommandCounts
 
 DEFAULT_SHARE: Final = 16
-"""A sixteenth of `maxclients`, plus one, is reserved for `default`, so that the operator can connect however
-many connections the other users hold."""
+"""A sixteenth of `maxclients`, plus one, is reserved for the user `default`, so that other users can't lock
+the operator out by taking all connections."""
 
 
 class ClientRegistry:
     """Tracks the connected clients, submits their requests to the replica, and flushes the replies."""
 
     begin_again: Callable[[asyncio.Transport, bytes, bool], None]
-    """Takes over the transport of a client that has logged out. Set by the `Listener`."""
+    """Hands the transport of a client that RESET has logged out to a new protocol object. Set by
+    `Listener`."""
 
     def __init__(
         self,
@@ -59,7 +60,8 @@ class ClientRegistry:
         """Accept up to `clients_max` clients; further ones get an error and are closed, as in Redis.
 
         `clients_per_address_max` limits the clients of one address, and a client that is idle for
-        `idle_ms_max` is closed; 0 turns either off. Without `logins` every client may do everything.
+        `idle_ms_max` is closed; 0 disables the respective limit. Without `logins` there is no authentication
+        and no ACL check.
         """
         self.view = view
         self.logins = logins
@@ -72,7 +74,7 @@ class ClientRegistry:
         self._of_users: set[Client] = set()
         """Connections of users other than `default`."""
         self._by_address: Counter[str] = Counter()
-        """Number of clients per address; kept only if that number is limited."""
+        """Number of clients per IP address; maintained only if `clients_per_address_max` is set."""
         self.connections_received = self.connections_refused = 0
         self.counts = CommandCounts()
         self._driver = driver
@@ -102,7 +104,7 @@ class ClientRegistry:
         driver.on_turn_end = self.flush
 
     def close(self) -> None:
-        """Close every client after writing what is ready."""
+        """Send the replies that are ready, and close all client connections."""
         for connection in list(self._connections.values()):
             connection.flush()
             if connection.transport is not None:
@@ -127,7 +129,7 @@ class ClientRegistry:
         return self.clients_max - len(self._connections) - len(self.preauth)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
-        """Return whether a user may have a connection slot; `connection` may already hold one."""
+        """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
         return user == DEFAULT or connection in self._of_users or len(self._of_users) < self._users_max
 
     def user_changed(self, connection: Client) -> None:
@@ -138,13 +140,16 @@ class ClientRegistry:
             self._of_users.add(connection)
 
     def confirm(self, done: Callable[[ErrorReply | None], None]) -> None:
-        """Call `done` once this node has applied all that is committed by now, or with an error reply."""
+        """Run a read barrier: call `done` with None once this node has applied all entries committed so far.
+
+        If the read fails, `done` gets the error reply instead.
+        """
         barrier = ReadBarrier(done)
         self._replica.submit(barrier.request, self._clock.monotonic_ms())
         self._driver.wake()
 
     def opened(self, connection: Client) -> bool:
-        """Register a new client; False when there are too many and it was closed."""
+        """Register a new client. If there are too many, close it and return False."""
         transport = connection.transport
         assert transport is not None
         address = sockets.remote(transport) or ""
@@ -174,7 +179,7 @@ class ClientRegistry:
                 del self._by_address[host]
 
     def _admit_address(self, address: str) -> bool:
-        """Count one more client of an address, unless it has too many."""
+        """Count one more client from an address; return False if that address has reached its limit."""
         if not self._clients_per_address_max:
             return True
         host = _host(address)
@@ -186,12 +191,12 @@ class ClientRegistry:
     def submit(self, request: Request) -> None:
         """Submit a request to the replica for the next turn."""
         now_ms = 0
-        if self._time_due:  # once a turn: the replica keeps the latest
+        if self._time_due:  # read the clock only once per turn: the replica remembers the time
             self._time_due = False
             now_ms = self._clock.monotonic_ms()
         if not (self.pause.active and self.pause.takes(request)):
             self._replica.submit(request, now_ms)
-        if self._replica.requests.held_bytes > HELD_BYTES_HIGH:  # as `Scheduler.overloaded`, without a call
+        if self._replica.requests.held_bytes > HELD_BYTES_HIGH:  # `Scheduler.overloaded`, inlined for speed
             connection: Client = request.order.owner
             connection.throttle()
             self.scheduler.schedule(connection)
@@ -212,7 +217,7 @@ class ClientRegistry:
         return [connection.state for connection in self._connections.values()]
 
     def _may_hear(self, client: ClientState, argv: list[bytes]) -> bool:
-        """Return whether a client still has permission for a subscription; if not, close it."""
+        """Return whether the ACL still permits a subscription or MONITOR; if not, close the client."""
         if self.may_run(client, argv):
             return True
         connection = self._connections.get(client.id)
@@ -231,13 +236,13 @@ class ClientRegistry:
         return self.logins.accounts.refuse((client.user, client.born), argv) is None
 
     def has_user(self, name: bytes) -> bool:
-        """Tell whether there is such a user."""
+        """Tell whether an ACL user of this name exists."""
         return name == DEFAULT or (
             self.logins is not None and self.logins.accounts.users.get(name) is not None
         )
 
     def _may_see(self, client: ClientState, key: bytes) -> bool:
-        """Return whether a client may be told the name of a key that it has not read."""
+        """Return whether the ACL lets a client see a key's name in a BCAST invalidation."""
         return self.may_run(client, [b"EXISTS", key])
 
     def _push(self, client: ClientState, data: bytes) -> None:
@@ -247,7 +252,7 @@ class ClientRegistry:
             connection.push(data)
 
     def _drop_subscribers(self) -> None:
-        """Close all subscribers because messages were missed: an open connection must never have a gap."""
+        """Close all subscribers after this node has missed messages, so that no gap goes unnoticed."""
         if self._replica.removed:
             self.subscriptions.refusal = removed_refusal(self._replica.node.id)
         for connection in list(self._connections.values()):
@@ -261,7 +266,7 @@ class ClientRegistry:
         self.monitors.forget(client)
 
     def kill(self, clients: Iterable[ClientState], asker: ClientState) -> None:
-        """Close connections. That of the calling client is closed after it has its reply."""
+        """Close connections for CLIENT KILL. The calling client is closed only after its reply is sent."""
         for client in clients:
             connection = self._connections.get(client.id)
             if connection is not None and client is asker:
@@ -307,10 +312,10 @@ class ClientRegistry:
                 to_flush.append(owner)
 
     def flush(self) -> None:
-        """Send all ready replies, with one write per connection, and then serve the deferred clients."""
+        """Send all ready replies, in one write per connection; then serve clients with deferred work."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
-            self.slow_log.look()  # commands that clients of other nodes sent
+            self.slow_log.look()  # the remaining slow commands came from clients of other nodes
         if self.pause.active and self.pause.is_over:
             self.resume()
         while self._barriers:

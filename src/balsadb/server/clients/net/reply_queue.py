@@ -12,10 +12,11 @@ from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.telemetry.counters import CommandCounts
 
-_REFUSAL: Final = ErrorReply  # an imported name is looked up each time, compiled or not
+_REFUSAL: Final = ErrorReply  # a local alias is faster than an imported name, even in compiled code
 
 OUTPUT_BYTES_HIGH: Final = 128 * 1024
-"""Bytes of replies that are encoded at a time; the others wait as references to values."""
+"""Limit on the reply bytes that are encoded for one write. Further replies stay unencoded, as references to
+the stored values."""
 
 
 class ReplyQueue:
@@ -26,16 +27,17 @@ class ReplyQueue:
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
         self.items: list[bytes | Request] = []
-        """A reply that needed no replica is stored encoded."""
+        """The queue, in command order: encoded bytes for a locally made reply, else the request to the
+        replica."""
         self._cursor = 0
         """How many replies of the first request are already encoded."""
         self.unanswered = 0
-        """Commands in flight: replies from the replica that are not encoded yet."""
+        """Number of commands that went to the replica and whose replies are not encoded yet."""
         self.taken_bytes = 0
         """Total size of all replies that `take` has returned."""
         self.awaited: tuple[Request, Callable[[Reply], Reply] | None] | None = None
-        """The request that later commands must wait for, such as a WATCH or a login, and an optional function
-        that turns its last reply into the one that the client gets."""
+        """The request that later commands must wait for, such as a WATCH or a login. It comes with an
+        optional function that turns the request's last reply into the reply that the client gets."""
 
     @property
     def blocking(self) -> bool:
@@ -43,7 +45,7 @@ class ReplyQueue:
         return self.awaited is not None and self.awaited[0].waits
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
-        """Queue a group's local replies that precede all of its replica replies; return the others."""
+        """Queue the local replies that precede a group's first replica reply; return the remaining ones."""
         first = 0
         while first < len(literals) and not literals[first][0]:
             self.items.append(literals[first][1])
@@ -57,9 +59,10 @@ class ReplyQueue:
         self.unanswered += 1
 
     def push(self, data: bytes) -> None:
-        """Add a push message. It overtakes a command that is blocked.
+        """Queue a push message, ahead of the reply to a command that is still blocked.
 
-        That command has read nothing yet, so its reply can't be older than a message that overtakes it.
+        That order is safe: the blocked command has read nothing yet, so its reply can't be older than the
+        message.
         """
         items = self.items
         last = items[-1] if items else None
@@ -71,7 +74,7 @@ class ReplyQueue:
     def take(self, parts: list[bytes]) -> int:
         """Move ready replies to `parts` until they exceed `OUTPUT_BYTES_HIGH`; return their size.
 
-        If the transport pauses writing, the replies not yet encoded cost no extra memory.
+        The other replies stay unencoded, so they take no extra memory if the client stops reading.
         """
         items = self.items
         size = taken = 0

@@ -1,7 +1,7 @@
 """Measures the memory of replies that a client has not read.
 
-Queued replies are references to values, and a value that several replies share counts once. Measuring has to
-visit every object that they keep alive, so it is done only for write-blocked clients.
+Queued replies are references to values, and a value that several replies share counts once. Measuring visits
+every object that the replies reference, so it is done only for clients whose write buffer is full.
 """
 
 from __future__ import annotations

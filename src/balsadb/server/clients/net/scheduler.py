@@ -12,17 +12,21 @@ from balsadb.server.clients.net.base import Client
 from balsadb.server.runtime.driver import Driver
 
 HELD_BYTES_HIGH: Final = 32 * 1024 * 1024
-"""With more bytes of requests in flight no client is read. At twice as much the replica rejects requests."""
+"""While the requests in flight exceed this many bytes, the node reads from no client. At twice this size the
+replica rejects new requests."""
 TURN_COMMANDS_MAX: Final = 8_192
-"""Commands accepted from all clients in one turn; the rest waits for the next. Peer messages are handled
-between turns, so this bounds how long clients can delay them (rule B1). Clients that send little have a
-second budget of this size, so that they don't queue behind clients that send a lot."""
+"""Limit on the commands accepted from all clients in one turn; further input waits for the next turn. Peer
+messages are handled between turns, so this bounds how long clients can delay those messages (rule B1). Small
+inputs have a second budget of the same size, so that light clients don't queue behind heavy ones."""
 TURN_INPUT_SECONDS_MAX: Final = 0.010
-"""Approximate time budget of a turn for large input: once on arrival, and once more for deferred input."""
+"""Approximate time budget for parsing large input. Each turn has it twice: once for newly arrived input, and
+once for input deferred earlier."""
 TURN_OUTPUT_SECONDS_MAX: Final = 0.002
-"""Approximate time budget of a turn for replies too long for one write; the kernel accepts megabytes each."""
+"""Approximate time budget per turn for sending replies that did not fit into one write. The kernel may accept
+megabytes per client, so full sockets would not limit this work."""
 TURN_RESUMES_MAX: Final = 64
-"""Paused clients that are resumed in one turn: each may have 256 KiB ready to read."""
+"""Limit on the clients for which reading is resumed in one turn, since each may have 256 KiB of input
+waiting."""
 
 
 class Scheduler:
@@ -32,18 +36,18 @@ class Scheduler:
         self._driver = driver
         self._requests = driver.replica.requests
         self.commands_processed = 0
-        """Commands of all clients since the start."""
+        """Number of commands received from all clients since startup."""
         self.commands_processed_max = TURN_COMMANDS_MAX
         """Once `commands_processed` reaches this, further input is deferred to the next turn."""
         self._resumes_left = TURN_RESUMES_MAX
         self._waiting: dict[Client, None] = {}
         """Clients with deferred input or paused reading, longest waiting first (an ordered set)."""
         self._gathering: dict[Client, None] = {}
-        """Clients whose commands parsed in this turn are dispatched together at its end."""
+        """Clients with commands that were parsed in their time slices and still have to be dispatched."""
         self._writing: dict[Client, None] = {}
         """Clients with more replies than one write took, longest waiting first."""
         self._until = 0.0
-        """When this turn's time budget for input ends; 0 until it is first used."""
+        """When this turn's time budget for input ends; 0 until the budget is first used."""
 
     @property
     def overloaded(self) -> bool:
@@ -52,7 +56,7 @@ class Scheduler:
 
     @property
     def has_room_for_small(self) -> bool:
-        """Whether clients that send little may still be served after the turn's main budget is used up."""
+        """Whether anything is left of the turn's second command budget, which is only for small inputs."""
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
     def schedule(self, connection: Client) -> None:
@@ -64,7 +68,7 @@ class Scheduler:
         self._gathering[connection] = None
 
     def write_later(self, connection: Client) -> None:
-        """Queue a connection to write more replies after the others."""
+        """Queue a connection to send its remaining replies after the other clients have sent theirs."""
         self._writing[connection] = None
 
     def has_time(self) -> bool:
@@ -75,12 +79,12 @@ class Scheduler:
         return now < self._until and self.commands_processed < self.commands_processed_max
 
     def may_resume(self) -> bool:
-        """Use up one of this turn's resumes of a paused client; return False if none is left."""
+        """Return whether reading may be resumed for one more client in this turn, and count that client."""
         self._resumes_left -= 1
         return self._resumes_left >= 0
 
     def end_turn(self) -> None:
-        """Reset the budgets and serve the queued clients, after all other clients have their replies."""
+        """Reset the turn's budgets and serve the queued clients, once the turn's replies are flushed."""
         if self._writing:
             self._continue_writing()
         self._resumes_left = TURN_RESUMES_MAX

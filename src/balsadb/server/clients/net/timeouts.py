@@ -24,7 +24,7 @@ process, fragmented, and the next burst allocates more."""
 
 
 class Sweeper:
-    """Sweeps the clients of one node, a part at a time."""
+    """Periodically checks the clients of one node, a few at a time, and closes the stuck and idle ones."""
 
     def __init__(
         self,
@@ -42,12 +42,13 @@ class Sweeper:
         """A client that is idle for this long is closed; 0 turns the timeout off."""
         self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
         self._to_sweep: list[list[Client]] = []
-        """The remaining parts of the current sweep."""
+        """The batches of clients that the current sweep has yet to check."""
         self.active: set[Client] = set()
-        """Clients that were flushed, are stuck or have held memory since the last sweep. Only these need
-        checking, and there may be ten thousand others."""
+        """Clients that were flushed, were stuck or held memory since the last sweep. Without an idle timeout
+        only these are checked, which skips thousands of idle clients."""
         self._most_buffered = 0
-        """Peak memory of all clients at any sweep since memory was last returned to the OS."""
+        """Highest total of all client buffers that a sweep has seen since memory was last returned to the
+        OS."""
 
     def start(self) -> None:
         """Start sweeping."""
@@ -102,7 +103,7 @@ class Sweeper:
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            connection.update_memory()  # small amounts are not reported otherwise
+            connection.update_memory()  # the connection itself does not report a small write buffer
             self.active.add(connection)
 
     def _is_idle(self, connection: Client, now_ms: int) -> bool:

@@ -1,7 +1,8 @@
 """Counts key accesses by this node's clients, for OBJECT FREQ and `redis-cli --hotkeys`.
 
 As in Redis, accesses are counted only while `maxmemory-policy` is an LFU policy. The counts are not
-replicated: the state machine answers OBJECT FREQ with an error, which the connection replaces with the count.
+replicated: the state machine answers OBJECT FREQ with an error, and the connection replaces that error with
+this node's count.
 """
 
 from __future__ import annotations
@@ -16,13 +17,14 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.wrappers import unwrap_once
 
 KEYS_MAX: Final = 10_000
-"""Keys per generation. A count is dropped when its key is not accessed for a whole generation."""
+"""Size of each of the two tables of counts. When the newer table is full, the older one is discarded, with
+the counts of all keys that were not accessed in the meantime."""
 _NOT_COUNTED: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
-"""Commands that don't count as an access, because tools send them for every key."""
+"""Commands that don't count as an access, because tools that scan the keyspace send them for every key."""
 
 
 class KeyFrequency:
-    """The counts of one node, by the hash of database and key, so that long keys take no more memory."""
+    """The access counts of one node. They are stored by a hash of database and key, to bound their memory."""
 
     def __init__(self) -> None:
         self.counting = False
@@ -48,7 +50,7 @@ class KeyFrequency:
                     self._young, self._old = {}, self._young
 
     def answer(self, database: int, key: bytes, reply: Reply) -> Reply:
-        """Return the client's reply to an OBJECT FREQ that the state machine has answered with `reply`."""
+        """Return the access count for OBJECT FREQ, or the state machine's `reply` for a missing key."""
         return self._find(hash((database, key))) if reply is USES_NOT_COUNTED else reply
 
     def _find(self, name: int) -> int:

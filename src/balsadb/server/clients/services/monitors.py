@@ -1,7 +1,7 @@
 """MONITOR: streams the commands that this node receives to the monitoring clients.
 
-Commands are shown on arrival, those of a transaction when they are queued. Like a subscriber, a monitor that
-reads too slowly is closed (`connection.PUSHED_BYTES_MAX`).
+Commands are shown when they arrive, so a transaction's commands appear when they are queued, not at EXEC.
+Like a subscriber, a monitor that reads too slowly is closed (`connection.PUSHED_BYTES_MAX`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from balsadb.server.clients.services.subscriptions import Deliver, MayHear
 
 WORDS_MAX: Final = 128
 WORD_BYTES_MAX: Final = 1_024
-"""Commands are truncated to these limits: formatting a value of megabytes would stall all clients."""
+"""MONITOR shows at most `WORDS_MAX` arguments of a command, and this many bytes of each. Formatting a value
+of megabytes would stall all clients."""
 
 _ODD: Final = re.compile(rb'[^ -~]|["\\]')
 _ESCAPED: Final = {bytes([byte]): b"\\x%02x" % byte for byte in range(256)} | {
@@ -37,7 +38,7 @@ class Monitors:
     def __init__(
         self, deliver: Deliver, may_hear: MayHear, may_run: MayHear, wall_us: Callable[[], int]
     ) -> None:
-        """`may_hear` checks that a client may still monitor, `may_run` that it may run a shown command."""
+        """`may_hear` checks a monitor's ACL permission for MONITOR, `may_run` for each command shown."""
         self.clients: dict[ClientState, None] = {}
         self._deliver, self._may_hear, self._may_run = deliver, may_hear, may_run
         self._wall_us = wall_us
@@ -53,7 +54,7 @@ class Monitors:
         self.clients.pop(client, None)
 
     def tell(self, sender: ClientState, database: int, commands: Sequence[list[bytes]]) -> None:
-        """Show commands that a client has sent to a database."""
+        """Send the monitoring clients a line for each command that `sender` has sent."""
         seconds, micros = divmod(self._wall_us(), 1_000_000)
         begin = b"+%d.%06d [%d %b]" % (seconds, micros, database, sender.address.encode())
         lines: list[tuple[list[bytes], bytes]] = []

@@ -11,7 +11,7 @@ _DATA: Final = frozenset({RequestKind.READ, RequestKind.STALE_READ, RequestKind.
 
 
 class Pause:
-    """Holds requests back. Local commands and cluster changes are not paused."""
+    """Holds requests back during a CLIENT PAUSE, except local commands and RAFT membership commands."""
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
@@ -36,7 +36,7 @@ class Pause:
         for request in held:
             request.order.held_bytes -= request.size
             self._replica.requests.held_bytes -= request.size
-            if request.order.owner.transport is not None:  # else its client has gone
+            if request.order.owner.transport is not None:  # skip the requests of disconnected clients
                 self._replica.submit(request)
 
     @property
@@ -51,6 +51,6 @@ class Pause:
             return False
         self._orders.add(order)
         self._held.append(request)
-        order.held_bytes += request.size  # so that the bounds for unanswered requests hold
+        order.held_bytes += request.size  # held requests count against the limits on requests in flight
         self._replica.requests.held_bytes += request.size
         return True

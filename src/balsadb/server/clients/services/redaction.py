@@ -19,13 +19,15 @@ REDACTED: Final = b"(redacted)"
 
 
 def disclose(argv: list[bytes]) -> list[bytes] | None:
-    """Return a command as its client sent it, with passwords redacted. None for an invalid command, which
-    might be a password."""
+    """Return a command as its client sent it, with passwords redacted.
+
+    Return None for an unknown command or a wrong arity, since any of its words might be a password.
+    """
     words = unwrap_run_as(argv)
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]
-    if b"." in name:  # an internal command that the node made from the client's
+    if b"." in name:  # an internal command: show only the name of the client's command
         return [ASKED_AS.get(name, name.partition(b".")[0])]
     command = lookup(name)
     if command is None or not command.check_arity(len(words)):

@@ -1,8 +1,8 @@
 """The commands that took long to run at this node, for SLOWLOG.
 
-As in Redis, only a command's execution time counts, during which all other clients wait. Time spent queueing
-or waiting for other nodes and the disk does not. A write runs on every node, and is logged by the node whose
-client sent it.
+As in Redis, only a command's execution time counts, during which all other clients wait. Time spent in queues
+or waiting for other nodes and the disk is excluded. A write runs on every node, but appears only in the slow
+log of its origin.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ENTRIES_LIMIT: Final = 4_096
 NEVER_NS: Final = 2**61
 WORDS_MAX: Final = 32
 WORD_BYTES_MAX: Final = 128
-"""Commands are truncated to these limits, as in Redis."""
+"""An entry keeps at most `WORDS_MAX` arguments of a command, and this many bytes of each, as in Redis."""
 
 
 class Entry(NamedTuple):
@@ -45,7 +45,7 @@ class SlowLog:
     def __init__(self, wall_ms: Callable[[], int], watch: Callable[[Stopwatch | None], None]) -> None:
         """`watch` installs the stopwatch that times commands, or removes it when given None."""
         self.entries: deque[Entry] = deque()
-        """The newest first."""
+        """The slow log's entries, newest first."""
         self.slower_than_us, self.entries_max = SLOWER_THAN_US.default, SLOW_COMMANDS.default
         self.latency = Latency(wall_ms)
         self._wall_ms, self._watch = wall_ms, watch
@@ -61,7 +61,7 @@ class SlowLog:
         self._choose_limit()
 
     def choose_latency(self, threshold_ms: int) -> None:
-        """Set the threshold of LATENCY; 0 turns it off."""
+        """Set `latency-monitor-threshold`; 0 turns latency monitoring off."""
         self.latency.threshold_ms = threshold_ms
         self._choose_limit()
 
@@ -75,15 +75,15 @@ class SlowLog:
         self._watch(self.stopwatch if limits else None)
 
     def keep(self, entries_max: int) -> None:
-        """Keep this many entries."""
+        """Set `slowlog-max-len`, and drop the oldest entries beyond it."""
         self.entries_max = entries_max
         while len(self.entries) > min(entries_max, ENTRIES_LIMIT):
             self.entries.pop()
 
     def look(self, answered: Sequence[Request] = ()) -> None:
-        """Log the slow commands that the stopwatch found in this turn; `answered` gives their clients."""
+        """Log this turn's slow commands. Their clients are looked up in the requests in `answered`."""
         slow, self.stopwatch.slow = self.stopwatch.slow, []
-        # By identity: the same command may have come from several clients.
+        # Match commands by object identity, because several clients may have sent equal commands.
         senders: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
         for request in answered:
             for argv in (*request.commands, *[read for _, read in request.reads]):

@@ -1,7 +1,8 @@
 """The subscribers of channels at this node.
 
 Every node delivers a message when it applies the log entry that publishes it. So the subscribers of all nodes
-get the same messages in the same order, and those of a transaction if and only if it commits.
+get the same messages in the same order. Messages published in a transaction are delivered if and only if it
+commits.
 """
 
 from __future__ import annotations
@@ -68,7 +69,8 @@ class Subscriptions:
         self._bytes = 0
         """Memory of all subscriptions."""
         self.refusal: ErrorReply | None = None
-        """The error for new subscribers once this node will never receive a message again."""
+        """If set, the error reply to every new subscription. It is set once this node is removed from the
+        cluster."""
 
     def subscribe(self, client: ClientState, kind: Kind, names: Iterable[bytes]) -> list[Reply]:
         """Subscribe a client to channels or patterns; return a reply for each."""
@@ -129,7 +131,7 @@ class Subscriptions:
                 self._listen(False)
 
     def publish(self, messages: Iterable[Publication]) -> None:
-        """Deliver what entries have published, and note in each message how many clients got it."""
+        """Deliver published messages to this node's subscribers, and count each message's receivers."""
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
             if listeners := self._listeners(kind, message.channel):
@@ -144,7 +146,7 @@ class Subscriptions:
                     message.receivers += len(listeners)
 
     def _listeners(self, kind: Kind, name: bytes) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern that still have permission for it."""
+        """Return the subscribers of a channel or pattern that still have the ACL permission for it."""
         command = [WORDS[kind][0], name]
         return [client for client in [*self._clients[kind].get(name, ())] if self._may_hear(client, command)]
 
@@ -172,12 +174,12 @@ class Subscriptions:
 
     @property
     def patterns(self) -> int:
-        """How many patterns there are."""
+        """The number of distinct patterns that have subscribers."""
         return self.count(Kind.PATTERN)
 
 
 def count(client: ClientState, kind: Kind) -> int:
-    """Return the subscription count that a reply reports; shard channels are counted separately."""
+    """Return a client's subscription count for a (UN)SUBSCRIBE reply. Shard channels count separately."""
     subscribed = client.subscribed
     if kind is Kind.SHARD:
         return len(subscribed.get(Kind.SHARD, ()))

@@ -1,9 +1,9 @@
 """CLIENT TRACKING: sends invalidations to clients that cache what they have read.
 
-The node that served a read remembers its keys, and invalidates a key when it applies a change to it. It knows
-the log index that the read reflected, so no change between the two is missed. A client gets one invalidation
-per key; the key is then untracked until it is read again. With BCAST it gets invalidations for all keys with
-a prefix.
+The node that served a read remembers the keys that were read, and sends an invalidation when it applies a
+change to one of them. The node also remembers the log index that the read reflected, so it misses no later
+change. A client gets one invalidation per key; the key is then untracked until it is read again. With BCAST a
+client gets invalidations for all keys with its prefixes.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ class Tracking:
     ) -> None:
         """`deliver` sends bytes to a client, and `find` returns a client by its ID.
 
-        `may_see` checks a client's permission for a key. `switch` turns the reports of changed keys on or
-        off.
+        `may_see` checks a client's ACL permission for a key. `switch` tells the replica whether to report
+        changed keys.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
@@ -75,7 +75,7 @@ class Tracking:
 
     @property
     def prefixes(self) -> int:
-        """How many prefixes clients have named."""
+        """The number of distinct BCAST prefixes of all clients."""
         return len(self._prefixes)
 
     def begin(self, tracker: TrackingState, prefixes: Sequence[bytes]) -> None:
@@ -114,7 +114,7 @@ class Tracking:
     # ------------------------------------------------------------------ reads
 
     def remember(self, requests: Sequence[Request]) -> None:
-        """Track the keys that requests have read. Must run before `tell` gets the same turn's changes."""
+        """Track the keys that requests have read. Within a turn, this must run before `tell`."""
         for request in requests:
             tracker: TrackingState | None = request.tracker
             if tracker is None or tracker.ended:
@@ -130,7 +130,7 @@ class Tracking:
         self._trim()
 
     def _trim(self) -> None:
-        """Forget the oldest keys when there are too many, and tell their readers to drop their copies."""
+        """Evict the oldest keys while the table is over its limits, and send invalidations for them."""
         while self._bytes > KEYS_BYTES_MAX or len(self._readers) > self.keys_max > 0:
             key = next(iter(self._readers))
             for tracker in self._forget(key):
@@ -200,7 +200,7 @@ class Tracking:
 
 
 def _writer(change: Touched) -> ClientState | None:
-    """Return the client that made a change, if it was a single client of this node."""
+    """Return the client that made a change, for NOLOOP; None unless it was one client of this node."""
     if change.writer is None or change.writer.owner is None:
         return None
     state: ClientState | None = getattr(change.writer.owner, "state", None)
@@ -213,7 +213,7 @@ def keys_read(request: Request) -> Iterator[bytes]:
         words = unwrap_run_as(argv)
         command = lookup(words[0])
         if command is None or command.kind is not Kind.READ or command.group == b"scripting":
-            continue  # scripts need not read the keys that they are given
+            continue  # a script's declared keys are skipped: it may not have read them
         if b"." not in command.name:
             yield from [words[place] for place in key_places(command.specs, words)]
     yield from request.seen_keys

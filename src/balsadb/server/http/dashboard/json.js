@@ -3,7 +3,7 @@
 const DEPTH_MAX = 50;
 const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
-/** Return the tokens of an object or array, or null when a text is neither. */
+/** Return the tokens of an object or array, or null if the text is neither. */
 function tokensOf(text) {
   if (!/^\s*[{[]/.test(text)) return null;
   try {
@@ -14,10 +14,10 @@ function tokensOf(text) {
   return text.match(TOKENS);
 }
 
-/** Return JSON without blanks between its tokens, or null when it is none. */
+/** Return the JSON minified, or null if the text is not a JSON object or array. */
 export const packJson = (text) => tokensOf(text)?.join("") ?? null;
 
-/** Return JSON with one element a line, or null when it is none, or nested so deeply that it only gets longer. */
+/** Return the JSON pretty-printed, or null if it is not an object or array, or is nested too deeply. */
 export function layOut(text) {
   const tokens = tokensOf(text);
   if (tokens === null) return null;

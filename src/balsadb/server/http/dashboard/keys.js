@@ -73,7 +73,7 @@ async function find() {
   await go_on();
 }
 
-/** Scan until enough keys are found or time is up, since few of many keys may match. */
+/** Scan until enough keys are found or time is up, since a filter may match few keys. */
 async function go_on() {
   const turn = ++search, until = performance.now() + SEARCH_MS, fresh = [];
   const type = byId("type").value, match = patternOf(byId("pattern").value);
@@ -104,7 +104,7 @@ async function describe(keys) {
   const replies = await run(keys.flatMap((key) => [["TYPE", key], ["PTTL", key], ["MEMORY", "USAGE", key]]));
   keys.forEach((key, place) => {
     const [type, ttl, size] = replies.slice(3 * place, 3 * place + 3);
-    if (type.text === "none") found.delete(key);  // it has gone meanwhile
+    if (type.text === "none") found.delete(key);  // the key was deleted since the scan
     else found.set(key, {type: type.text || "–", ttl, size});
   });
 }

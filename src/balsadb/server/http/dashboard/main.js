@@ -8,7 +8,7 @@ import {LoggedOut, post} from "./redis.js";
 import {shell} from "./shell.js";
 import {follow} from "./status.js";
 
-/** Each has `open(rest of the address)`, and may have `told(status)`. */
+/** The views by name. `open` gets the rest of the URL fragment; the optional `told` gets each status update. */
 const VIEWS = {keys, commands: shell, activity, cluster};
 let session = {};
 
@@ -33,7 +33,7 @@ async function learn() {
   try {
     session = await (await fetch("session")).json();
   } catch {
-    setTimeout(learn, 2000);  // the status says that the node does not answer
+    setTimeout(learn, 2000);  // retry; the Status view already reports that the node is down
     return;
   }
   byId("views").hidden = Boolean(session.problem);
@@ -68,7 +68,7 @@ byId("login").querySelector("form").addEventListener("submit", async (event) => 
 addEventListener("unhandledrejection", (event) => {
   if (!(event.reason instanceof LoggedOut)) return;
   event.preventDefault();
-  location.reload();  // no data of one user may remain for the next
+  location.reload();  // so that the next user sees none of this user's data
 });
 addEventListener("hashchange", go);
 follow((status) => { for (const view of Object.values(VIEWS)) if (view.told) view.told(status); });

@@ -8,7 +8,7 @@ const CHANGES = {ADD: "Add a node", REPLACE: "Replace a node", REMOVE: "Remove a
 const change = make("select"), leaving = make("select"), id = make("input"), peers = make("input"), clients = make("input");
 const button = make("button"), said = make("p"), problem = make("p", "problem");
 const label = (text, field) => {
-  field.setAttribute("aria-label", text);  // without the options of a list
+  field.setAttribute("aria-label", text);  // otherwise the label would include a select's options
   return make("label", "", text, field);
 };
 const old = label("Node that leaves", leaving);
@@ -23,7 +23,7 @@ problem.setAttribute("role", "alert");
 export const card = make("section", "card", make("h2", "", "Change the members"), form, said, problem);
 card.hidden = true;
 
-/** Show the fields of the chosen change. */
+/** Show the form fields that the selected membership change needs. */
 function arrange() {
   const use = (label, used) => { label.hidden = label.lastChild.disabled = !used; };
   use(old, change.value !== "ADD");
@@ -58,7 +58,7 @@ form.addEventListener("submit", async (event) => {
   }
 });
 
-/** Offer the changes that the user may make. */
+/** Offer the membership changes for which the user has the ACL permission. */
 export function allow(changes) {
   card.hidden = !changes.length;
   change.replaceChildren(...changes.map((name) => new Option(CHANGES[name], name)));

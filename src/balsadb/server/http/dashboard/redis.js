@@ -1,17 +1,17 @@
 // Commands to the node, and their replies.
 //
-// Keys and values are bytes. Here each is a string with one character for each byte, which compares, travels as
-// JSON, and can be a key of a Map. `text` and `shown` make it readable.
+// Keys and values are bytes. Here each is a binary string, with one character per byte, so that it can be
+// compared, sent as JSON and used as a Map key. `text` and `shown` make a binary string readable.
 
 const REPLY_PIECE = 8192;
 
 /** An error reply or HTTP error of the node, with its message. */
 export class Refused extends Error {}
-/** The session has ended, or there was none. */
+/** The login session has expired, or the user has not logged in. */
 export class LoggedOut extends Error {}
 /** The replies are too long to be sent at once. */
 export class TooLong extends Error {}
-/** A reply such as OK, which is no value. */
+/** A RESP simple string, such as OK. */
 export class Status {
   constructor(text) { this.text = text; }
 }
@@ -27,11 +27,11 @@ function packed(array) {
   for (let at = 0; at < array.length; at += REPLY_PIECE) binary += String.fromCharCode(...array.subarray(at, at + REPLY_PIECE));
   return binary;
 }
-/** Return the bytes of a text. */
+/** Encode text as UTF-8, and return it as a binary string. */
 export const binary = (text) => packed(encoder.encode(text));
 const unpacked = (binary) => Uint8Array.from(binary, (character) => character.charCodeAt(0));
 
-/** Return what bytes say, or null when they are no text that can be edited as such. */
+/** Decode a binary string as UTF-8; null if it is invalid or has control characters that editing would lose. */
 export function text(binary) {
   if (/[\x00-\x08\x0b-\x1f\x7f]/.test(binary)) return null;  // a text field would lose \r
   try {
@@ -42,7 +42,7 @@ export function text(binary) {
 }
 export const roughly = (binary) => lenient.decode(unpacked(binary));
 export const hex = (binary) => Array.from(binary, (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
-/** Return the bytes that hexadecimal digits stand for, or null. */
+/** Decode hexadecimal digits into a binary string; null if they are invalid. */
 export function unhex(digits) {
   const found = digits.replace(/\s/g, "");
   if (found.length % 2 || /[^0-9a-f]/i.test(found)) return null;
@@ -50,20 +50,20 @@ export function unhex(digits) {
 }
 
 const ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\\": "\\\\", '"': '\\"'};
-/** Characters that show nothing, or change how others are shown. */
+/** Invisible characters, and those that change how other characters are displayed. */
 const HIDDEN = /[\x00-\x1f\x7f-\x9f\u00ad\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/;
 const escapedByte = (byte) => "\\x" + byte.charCodeAt(0).toString(16).padStart(2, "0");
-/** Return bytes as one line: as they are if they are plain text, else (or `always`) quoted as redis-cli does. */
+/** Format a binary string as one line: quoted as in redis-cli, unless it is plain text and `always` is false. */
 export function shown(value, always = false) {
   let plain = null;
-  try { plain = strict.decode(unpacked(value)); } catch { /* no text */ }
+  try { plain = strict.decode(unpacked(value)); } catch { /* not UTF-8 */ }
   if (plain && !always && !/^["\s]|\s$/.test(plain) && !HIDDEN.test(plain)) return plain;
   const escape = (c) => ESCAPES[c] ?? (plain === null ? (c < " " || c > "~" ? escapedByte(c) : c)
     : HIDDEN.test(c) ? Array.from(binary(c), escapedByte).join("") : c);
   return '"' + Array.from(plain ?? value, escape).join("") + '"';
 }
 
-/** Send something to this node; returns the response. */
+/** POST a JSON body to this node, and return the response. */
 export async function post(path, body) {
   let response;
   try {
@@ -77,7 +77,7 @@ export async function post(path, body) {
   throw response.status === 413 ? new TooLong(reason) : new Refused(reason);
 }
 
-/** Run commands in the chosen database; returns their replies, in which an error is a Refused. */
+/** Run commands in the chosen database; return their replies, with a `Refused` for each error reply. */
 export async function run(commands, database = settings.database, listen_seconds = 0) {
   const response = await post("commands", {database, listen_seconds, commands: commands.map((command) => command.map(String))});
   return parse(new Uint8Array(await response.arrayBuffer()));

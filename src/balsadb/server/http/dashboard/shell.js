@@ -5,7 +5,7 @@ import {Refused, Status, TooLong, binary, roughly, run, settings, shown} from ".
 import {split} from "./words.js";
 
 const LINES_MAX = 200, OFFERED_MAX = 12, ELEMENTS_MAX = 500, HISTORY_MAX = 200;
-/** Commands that need a persistent connection; here each line gets a new one. */
+/** Commands that need a persistent connection; the dashboard opens a new connection for each line. */
 const LASTING = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR", "WATCH", "CLIENT TRACKING"];
 
 let commands = null, history = [], position = 0, queued = null, asked = 0;
@@ -82,7 +82,7 @@ async function enter(input) {
   }
 }
 
-/** Run a command. What Redis keeps for a connection is kept here: the database, and an open MULTI. */
+/** Run a command. The page keeps the connection state itself: the selected database and an open MULTI. */
 async function answer(words) {
   const name = words[0].toUpperCase(), full = words.slice(0, 2).join(" ").toUpperCase();
   if (LASTING.includes(name) || LASTING.includes(full)) return ["(error) each line is a connection of its own here: use redis-cli or balsadb shell for this", "bad"];

@@ -37,7 +37,7 @@ function roleOf(status, member) {
   return status.leader !== 0 && reach(status, member).state !== "silent" ? "follower" : "voter";
 }
 
-/** Return what the node says of failed commands and differing states, as [level, sentence]. */
+/** Return the notices about failed commands and diverged states, each as [level, sentence]. */
 function faults(status) {
   const found = [], lately = (age_ms) => age_ms < RECENT_MS ? "warn" : "good";
   const awaited = status.awaited_nodes.length ? names(status.awaited_nodes) : "";
@@ -62,7 +62,7 @@ function faults(status) {
 /** Return the status of scheduled backups, as [level, sentence]. */
 function backups(status) {
   const age = status.cluster_backup_age_ms, limit = status.backup_age_limit_ms, found = [];
-  // In minutes: a screen reader reads the headline out whenever it changes.
+  // Show the age in minutes, not seconds, because a screen reader reads the headline out whenever it changes.
   const old = age < 120000 ? "less than 2 min" : span(age);
   if (limit && age > limit) found.push(["warn", `The newest good backup is older than ${span(limit)}: it is ${old} old.`]);
   else if (age >= 0) found.push(["good", `The newest good backup is ${old} old.`]);
@@ -223,7 +223,7 @@ function age() {
   if (!known("live", text)) byId("live").textContent = text;
 }
 
-/** Follow this node; `tell` is called with each status. */
+/** Subscribe to this node's /events; `tell` is called with each status update. */
 export function follow(tell) {
   connect(tell);
   setInterval(age, 500);

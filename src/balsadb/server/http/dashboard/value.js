@@ -96,7 +96,7 @@ const alert = () => {
   return one;
 };
 
-/** A field for bytes: as text if they are one, else as hexadecimal digits. */
+/** An input field for a binary string: shown as text if it is valid text, else as hexadecimal digits. */
 function field(value, label, rows = 1) {
   const plain = text(value), long = value.length > LINE_MAX || (plain || "").includes("\n");
   const area = make(rows > 1 || long ? "textarea" : "input");
@@ -123,7 +123,7 @@ export function closeValue(mayEdit) {
   byId("value").replaceChildren(make("p", "quiet", "Choose a key."), ...(editable ? [maker()] : []));
 }
 
-/** A form for a key that is not there yet. */
+/** A form that opens or creates a key by name. */
 function maker() {
   const name = make("input"), form = make("form", "tools", name, make("button", "", "Open or make a key"));
   Object.assign(name, {required: true, placeholder: "name of a key", autocapitalize: "none", spellcheck: false});
@@ -158,10 +158,10 @@ export async function openValue(key, mayEdit) {
   });
   if (turn !== opened) return;
   if (!box.contains(problem)) box.replaceChildren(back, title, problem);
-  if (!document.activeElement?.offsetParent) title.focus();  // what had the focus is gone, or hidden on a phone
+  if (!document.activeElement?.offsetParent) title.focus();  // the focused element is gone, or hidden on a phone
 }
 
-/** Read the value again after a change, and its row in the list. */
+/** Reload a key's value and its row in the key list after a change. */
 async function again(key) {
   await Promise.all([openValue(key, editable), refresh(key)]);
 }
@@ -259,7 +259,7 @@ async function showCollection(key, type, body, problem) {
         page = await kind.page(key, at, size, match);
       } catch (error) {
         if (!(error instanceof TooLong) || size === 1) throw error;
-        size = Math.ceil(size / 10);  // its elements are large
+        size = Math.ceil(size / 10);  // the reply was too long, so retry with fewer elements
         continue;
       }
       if (own !== turn) return;
@@ -302,7 +302,7 @@ function rowOf(key, kind, cells, problem) {
   };
   const remove = () => attempt(problem, async () => {
     await apply(kind.remove(key, cells));
-    // Indexes have shifted.
+    // Reload a list, whose indexes have shifted, and a collection whose last shown row was removed.
     if (kind === COLLECTIONS.list || row.parentNode.children.length === 1) return again(key); 
     row.remove();
     await refresh(key);
